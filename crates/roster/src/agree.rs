@@ -1,13 +1,16 @@
-//! Facts that `w` nodes report alike (protocol: weak quorum, f+1 at n = 3f+1).
+//! Finds the facts about the chain that `w` nodes report alike.
 //!
-//! While fewer than `w` nodes lie, one of any `w` is honest. So fewer than `w` nodes can never make
-//! the operator believe something about the chain.
+//! `w` is the weak quorum, f+1 of n = 3f+1 validators. While fewer than `w` nodes lie, one of any
+//! `w` is honest, so the liars can never make the operator believe something about the chain.
+//!
+//! A sequence is a record's position in the chain, and its chain hash covers all records up to it.
+//! An epoch is a period with fixed validators, and a view is a period in it with one leader.
 
 use crate::report::SelfReport;
 use cretoai_types::{NodeId, Quorum};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As many records of one node are compared at most.
+/// The most chain hashes of one node that are compared.
 const MAX_CLAIMS: usize = 65;
 
 /// Facts that `w` nodes agree on.
@@ -19,17 +22,17 @@ pub struct Agreement {
     pub term: Option<Term>,
     /// Nodes whose chain hash at some sequence is not the one that `w` others report.
     pub dissenters: BTreeSet<NodeId>,
-    /// `w` nodes each report two different chain hashes for this sequence: more nodes are faulty
-    /// than the chain tolerates. Then nothing is believed.
+    /// A sequence for which two different chain hashes have `w` reports each. More nodes are then
+    /// faulty than the chain tolerates, and nothing is believed.
     pub divided_at: Option<u64>,
 }
 
-/// A place in the chain.
+/// A position in the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Its sequence.
+    /// The sequence of the record.
     pub sequence: u64,
-    /// Its chain hash.
+    /// The chain hash at that sequence.
     pub chain_hash: String,
 }
 
@@ -40,17 +43,19 @@ pub struct Term {
     pub epoch: u64,
     /// The view.
     pub view: u64,
-    /// Its leader's name.
+    /// The name of the view's leader.
     pub leader: Option<String>,
 }
 
-/// Compares `reports`, each from a distinct member of one chain that proved its key.
+/// Returns the facts that at least `w` of `reports` agree on.
+///
+/// Each report must be from a distinct member of one chain that has proved its key.
 #[must_use]
 pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
     let mut claims: BTreeMap<u64, BTreeMap<&str, BTreeSet<NodeId>>> = BTreeMap::new();
     for (id, report) in reports {
-        // One claim a node and sequence: a node that contradicts itself counts for its newest word
-        // alone.
+        // A node has one claim for each sequence. If it contradicts itself, only its last claim
+        // counts.
         let mut own: BTreeMap<u64, &str> = BTreeMap::new();
         for (sequence, chain_hash) in &report.recent {
             own.insert(*sequence, chain_hash);
@@ -60,6 +65,8 @@ pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
             claims.entry(sequence).or_default().entry(hash).or_default().insert(*id);
         }
     }
+
+    // Sequences ascend, so the last one that is believed becomes the head.
     let mut agreement = Agreement::default();
     for (sequence, hashes) in &claims {
         let mut believed = hashes.iter().filter(|(_, nodes)| nodes.len() >= w);
@@ -71,23 +78,27 @@ pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
         agreement.head = Some(Head { sequence: *sequence, chain_hash: (*hash).to_string() });
         agreement.dissenters.extend(hashes.values().flatten().filter(|id| !nodes.contains(*id)));
     }
+
     let mut terms: BTreeMap<Term, usize> = BTreeMap::new();
     for report in reports.values() {
-        let (epoch, view) = (report.epoch, report.view);
-        *terms.entry(Term { epoch, view, leader: report.leader.clone() }).or_default() += 1;
+        let term = Term { epoch: report.epoch, view: report.view, leader: report.leader.clone() };
+        *terms.entry(term).or_default() += 1;
     }
     agreement.term =
         terms.into_iter().filter(|(_, count)| *count >= w).map(|(term, _)| term).next_back();
+
     if agreement.divided_at.is_some() {
         return Agreement { divided_at: agreement.divided_at, ..Agreement::default() };
     }
     agreement
 }
 
-/// Whether the chain holds proof that the member `name` broke the protocol, as `w` of `reports`
-/// report alike. The result is `None` if neither answer has enough voices: nodes that are behind
-/// have not executed the proof yet, and Byzantine ones never report it. So a zone that is cut off
-/// clears nobody, even if it is a weak quorum.
+/// Returns whether the chain holds proof that the member `name` broke the protocol, or `None` if
+/// too few reports support either result.
+///
+/// It takes `w` reports to accuse a member. Clearing it is harder: nodes that are behind have not
+/// executed the proof yet, and Byzantine ones never report it. So a zone that is cut off clears
+/// nobody, even if it is a weak quorum.
 #[must_use]
 pub fn suspects(
     reports: &BTreeMap<NodeId, &SelfReport>,
@@ -99,6 +110,7 @@ pub fn suspects(
     if accusers >= quorum.w {
         return Some(true);
     }
+
     let current = reports.values().filter(|report| !accuses(report) && report.has_caught_up());
     let is_cleared =
         current.count() >= quorum.w || reports.len() - accusers >= quorum.proves_absence();
@@ -113,7 +125,7 @@ mod tests {
     use cretoai_types::FaultModel;
     use proptest::prelude::*;
 
-    /// A node's account: its chain hashes are `family-sequence`.
+    /// Returns a node's report, whose chain hashes are `family-sequence`.
     fn report(sequence: u64, family: &str) -> SelfReport {
         let hash = |sequence: u64| format!("{family}-{sequence}");
         SelfReport {
@@ -125,7 +137,7 @@ mod tests {
             sequence,
             chain_hash: hash(sequence),
             recent: (sequence.saturating_sub(63).max(1)..=sequence)
-                .map(|at| (at, hash(at)))
+                .map(|sequence| (sequence, hash(sequence)))
                 .collect(),
             suspected: Vec::new(),
             peers: Vec::new(),
@@ -148,6 +160,7 @@ mod tests {
     #[test]
     fn nodes_at_different_sequences_are_compared_by_their_recent_records() {
         let reports = [report(100, "h"), report(97, "h"), report(99, "h"), report(3, "h")];
+
         let result = agreement(&reports, 2);
         assert_eq!(result.head.unwrap().sequence, 99);
         assert!(result.dissenters.is_empty());
@@ -156,8 +169,10 @@ mod tests {
     #[test]
     fn one_of_four_can_make_us_believe_nothing() {
         let mut liar = report(1_000_000, "lie");
-        (liar.view, liar.leader) = (77, Some("d".into()));
+        liar.view = 77;
+        liar.leader = Some("d".into());
         let reports = [report(10, "h"), report(10, "h"), report(9, "h"), liar];
+
         let result = agreement(&reports, 2);
         assert_eq!(result.head.unwrap(), Head { sequence: 10, chain_hash: "h-10".into() });
         assert_eq!(result.term.unwrap().view, 0);
@@ -166,6 +181,7 @@ mod tests {
     #[test]
     fn a_dissenter_is_named() {
         let reports = [report(10, "h"), report(10, "h"), report(10, "h"), report(10, "lie")];
+
         let result = agreement(&reports, 2);
         assert_eq!(result.dissenters, BTreeSet::from([NodeId(3)]));
         assert_eq!(result.head.unwrap().chain_hash, "h-10");
@@ -180,6 +196,7 @@ mod tests {
     #[test]
     fn a_division_beyond_the_tolerance_is_seen_and_nothing_believed() {
         let reports = [report(10, "x"), report(10, "x"), report(10, "y"), report(10, "y")];
+
         let result = agreement(&reports, 2);
         assert!(result.divided_at.is_some());
         assert_eq!((result.head, result.term), (None, None));
@@ -192,25 +209,30 @@ mod tests {
             SelfReport { suspected, ..report(10, "h") }
         };
         let four = Quorum::new(4, FaultModel::Byzantine);
-        let told = |voices: &[SelfReport]| suspects(&keyed(voices), four, "d");
-        let (a, b, c, d) = (voice(&["d"]), voice(&["d", "d"]), voice(&[]), voice(&["a"]));
-        assert_eq!(told(&[a.clone(), b, c.clone(), d.clone()]), Some(true));
+        let verdict = |voices: &[SelfReport]| suspects(&keyed(voices), four, "d");
+        let a = voice(&["d"]);
+        let b = voice(&["d", "d"]);
+        let c = voice(&[]);
+        let d = voice(&["a"]);
+
+        assert_eq!(verdict(&[a.clone(), b, c.clone(), d.clone()]), Some(true));
         let one = [a.clone(), c.clone(), d.clone()];
-        assert_eq!(told(&one), Some(false), "one accuser may be a liar");
-        assert_eq!(told(&[a, d]), None, "a suspect cannot clear itself");
-        assert_eq!(told(&[c]), None);
+        assert_eq!(verdict(&one), Some(false), "one accuser may be a liar");
+        assert_eq!(verdict(&[a, d]), None, "a suspect cannot clear itself");
+        assert_eq!(verdict(&[c]), None);
     }
 
     #[test]
     fn zone_that_is_cut_off_ends_no_suspicion_even_with_the_suspect() {
         let six = Quorum::of_protocol(6, FaultModel::Byzantine, 4);
-        let told = |ready: &[bool]| {
+        let verdict = |ready: &[bool]| {
             let voices = ready.iter().map(|ready| SelfReport { ready: *ready, ..report(10, "h") });
             suspects(&keyed(&Vec::from_iter(voices)), six, "d")
         };
-        assert_eq!(told(&[false, false, true]), None);
-        assert_eq!(told(&[true, true]), Some(false));
-        assert_eq!(told(&[false; 4]), Some(false));
+
+        assert_eq!(verdict(&[false, false, true]), None);
+        assert_eq!(verdict(&[true, true]), Some(false));
+        assert_eq!(verdict(&[false; 4]), Some(false));
     }
 
     proptest! {
@@ -227,7 +249,9 @@ mod tests {
                 if i < liars { report(lies[i].0, &format!("lie{}", lies[i].1)) }
                 else { report(honest[i], "h") }
             }).collect();
+
             let result = agreement(&reports, quorum.w);
+
             prop_assert_eq!(result.divided_at, None);
             if let Some(head) = result.head {
                 prop_assert_eq!(&head.chain_hash, &format!("h-{}", head.sequence));

@@ -1,21 +1,29 @@
-//! Whether a member may be taken away now. Everything that takes one away asks here.
+//! The disruption budget: decides whether a member of the chain may be taken down now.
 //!
-//! - Before birth there is no chain to disturb, and every pod is free.
-//! - A member that surely casts no vote is free.
-//! - A member that contradicts the others, or holds another key, is evidence: never, not even while
-//!   it does not answer. Nor is any member of a divided chain, because nothing is known about it.
+//! A member is a validator, and the chain makes progress only while a quorum of them votes.
+//! Everything that evicts or deletes a member's pod asks [`Budget::allows`] first. The rules:
+//!
+//! - Before the bootstrap there is no chain to disturb, so every pod is free to go.
+//! - A member that surely casts no vote is free to go.
+//! - A member that contradicts the others, or holds another key, is evidence. It never goes, not
+//!   even while it does not respond.
+//! - No member of a divided chain (one with conflicting chain hashes) goes, because nothing is
+//!   known about that chain.
 //! - Any other member may vote, even if it is cut off, behind or out of our reach. It may go if the
-//!   others that surely vote, are trusted and have done so for a while are a quorum without it. So
-//!   absent and suspected members count against what the chain tolerates.
-//! - Nobody passes votes on, so the members of that quorum have to hear each other, too. An end of a
-//!   broken connection may go while such a quorum is there, and its restart may be the cure.
-//! - While a template is being rolled out, a member that got it has to take part for a while before
-//!   the next one goes. So a bad template costs one member, however often it is corrected in vain.
-//!   Its correction reaches those that have it, even if another member with it never comes back.
-//! - A member of another owner counts while our nodes hear it, because we cannot see its pod.
-//! - A chain that tolerates no absent member pauses while one restarts, so one goes at a time, when
-//!   all others take part.
-//! - A person may accept the risk: then one goes at a time although too few stay, or although the
+//!   others that surely vote, are trusted and have participated for a while are a quorum without
+//!   it. So absent members, and those suspected of breaking the protocol, count against what the
+//!   chain tolerates.
+//! - Votes are not relayed, so the members of that quorum have to be connected to each other. One
+//!   end of a broken connection may go while such a quorum exists, and its restart may be the cure.
+//! - During the rollout of a pod template, a member that got it has to participate for a while
+//!   before the next one goes. So a bad template costs one member, however often it is corrected in
+//!   vain. A correction reaches the members with the bad template, even if another one with it
+//!   never comes back.
+//! - A member of another owner counts while our nodes are connected to it, because we cannot see
+//!   its pod.
+//! - A chain that tolerates no absent member pauses while one restarts. So one goes at a time, and
+//!   only while all others participate.
+//! - A person may accept the risk. Then one goes at a time although too few stay, or although the
 //!   newest template has not proven itself.
 
 use crate::{
@@ -29,26 +37,26 @@ use cretoai_types::NodeId;
 pub const LEAST_MS: u64 = 30_000;
 /// A member whose container was restarted has to be ready for this long before it counts.
 pub const LEAST_AFTER_RESTART_MS: u64 = 600_000;
-/// A member that does not take part for so long after its pod was made is not about to return.
+/// A member that does not participate this long after its pod was created is not about to return.
 pub const RETURN_LIMIT_MS: u64 = 600_000;
-/// A member that did not take part for so long before there was a pod of the newest template was
-/// absent before. Far above the time that a pod takes to end.
+/// The newest template is not blamed for a member that was absent for this long before there was a
+/// pod of that template. This is far above the time that a pod takes to terminate.
 const ABSENT_BEFORE_MS: u64 = 120_000;
 
-/// How a member may be taken away.
+/// Why a member may be taken down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowance {
-    /// It casts no vote: nothing is lost.
+    /// The member casts no vote, so nothing is lost.
     Free,
     /// A quorum stays.
     QuorumStays,
-    /// The chain tolerates no absent member, and pauses until it is back.
+    /// The chain tolerates no absent member, and pauses until this one is back.
     Pauses,
     /// A person accepts that the chain pauses.
     Accepted,
 }
 
-/// Why a member may not be taken away now.
+/// Why a member may not be taken down now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// Nothing is known about a divided chain.
@@ -57,29 +65,29 @@ pub enum Denial {
         clients and compare the nodes' records"
     )]
     Divided(u64),
-    /// Too few agree on any record.
+    /// Too few nodes agree on any record.
     #[error("{0} nodes respond, but too few of them agree on a chain hash; retrying")]
     NotAgreed(usize),
-    /// It is evidence.
+    /// The member contradicts the others or holds another key, and is kept as evidence.
     #[error("{0} is kept as evidence and never replaced; look at its volume, host and image first")]
     Evidence(String),
-    /// Its volume would be lost.
+    /// The member's volume would be lost.
     #[error(
         "{0} is not replaced, because its volume claim is being deleted, and the volume is gone \
         once the pod ends; make a backup, then delete the pod yourself if the others are a quorum"
     )]
     VolumeGoes(String),
-    /// The one before is on its way back.
+    /// Another member is still on its way back.
     #[error("waiting until {name} has participated for {} s ({why})", .min_ready_ms / 1000)]
     Returning {
-        /// Its name.
+        /// The name of the returning member.
         name: String,
-        /// Where it is now.
+        /// That member's current state.
         why: String,
         /// See [`Budget::min_ready_ms`].
         min_ready_ms: u64,
     },
-    /// The one before does not come back, or not for long.
+    /// A member with the newest template does not come back, or not for long.
     #[error(
         "{name} is to run the newest template and is not participating ({why}); no other pod is \
         replaced until it is: correct the spec, set it back to what ran before, or, if the \
@@ -87,12 +95,12 @@ pub enum Denial {
         its metadata.generation"
     )]
     Stalled {
-        /// Its name.
+        /// The name of the stalled member.
         name: String,
-        /// Its fault.
+        /// That member's current state.
         why: String,
     },
-    /// Too few would stay.
+    /// Too few members would stay for a quorum.
     #[error(
         "{name} may vote, and without it only {stay} trusted validators are participating, but a \
          decision needs {needed}; not counted: {missing}; bring them back, or accept that nothing \
@@ -100,16 +108,16 @@ pub enum Denial {
          {ACCEPT_DISRUPTION} of the CretoCluster to its metadata.generation"
     )]
     TooFewStay {
-        /// Its name.
+        /// The name of the member that was to go.
         name: String,
         /// How many would stay.
         stay: usize,
         /// How many are needed.
         needed: usize,
-        /// The others, each with the reason.
+        /// The members that do not count, each with the reason.
         missing: String,
     },
-    /// Enough would stay, but too few of them hear each other.
+    /// Enough members would stay, but too few of them are connected to each other.
     #[error(
         "{pairs} are not connected to each other, and without {name} no connected quorum is left, \
          so that the chain would stop; restart one of them first and look at the network between \
@@ -117,9 +125,9 @@ pub enum Denial {
          {ACCEPT_DISRUPTION} of the CretoCluster to its metadata.generation"
     )]
     Disconnected {
-        /// Its name.
+        /// The name of the member that was to go.
         name: String,
-        /// Those that do not hear each other.
+        /// The pairs of members that are not connected.
         pairs: String,
     },
 }
@@ -128,7 +136,7 @@ pub enum Denial {
 pub const ACCEPT_DISRUPTION: &str = "cretoai.io/accept-disruption";
 
 impl Denial {
-    /// Whether only a person, or the return of absent members, lets it go on.
+    /// Returns true if only a person, or the return of absent members, can lift this denial.
     #[must_use]
     pub const fn blocks(&self) -> bool {
         matches!(
@@ -141,23 +149,23 @@ impl Denial {
         )
     }
 
-    /// Whether the newest template seems to be at fault.
+    /// Returns true if the newest template seems to be at fault.
     #[must_use]
     pub const fn stalls(&self) -> bool {
         matches!(self, Self::Stalled { .. })
     }
 }
 
-/// The disruptions that the chain bears now.
+/// The input from which the allowed disruptions are decided.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget<'a> {
-    /// How each member stands.
+    /// The state of each member.
     pub participation: &'a Participation,
     /// Whether there is a chain to disturb.
     pub bootstrapped: bool,
     /// The time, in Unix milliseconds.
     pub now_ms: u64,
-    /// The newest sequence that was agreed on before this look.
+    /// The newest sequence that was agreed on before this poll.
     pub known_head: u64,
     /// Whether a person accepts that the chain pauses.
     pub accepted: bool,
@@ -166,15 +174,16 @@ pub struct Budget<'a> {
 }
 
 impl Budget<'_> {
-    /// Whether the member may be taken away now.
+    /// Decides whether the member may be taken down now, by the rules of this module.
     ///
     /// # Errors
-    /// Why not.
+    /// The first rule that forbids it.
     pub fn allows(&self, id: NodeId) -> Result<Allowance, Denial> {
         let Some(target) = self.participation.member(id) else { return Ok(Allowance::Free) };
         if !self.bootstrapped {
             return Ok(Allowance::Free);
         }
+
         if let Some(sequence) =
             self.participation.agreement.divided_at.filter(|_| !planted!(DividedIsRolled))
         {
@@ -183,50 +192,62 @@ impl Budget<'_> {
         if target.state.cannot_vote() {
             return Ok(Allowance::Free);
         }
-        let responses =
+
+        let report_count =
             self.participation.members.iter().filter(|member| member.report.is_some()).count();
         let agreed = self.participation.agreement.head.is_some() || planted!(DividedIsRolled);
-        if !agreed && responses >= self.participation.quorum.w {
-            return Err(Denial::NotAgreed(responses));
+        if !agreed && report_count >= self.participation.quorum.w {
+            return Err(Denial::NotAgreed(report_count));
         }
         if matches!(target.state, MemberState::Foreign | MemberState::Dissenting) {
             return Err(Denial::Evidence(described(target)));
         }
+
+        // One disruption at a time, and only while the newest template works.
         let others = || self.participation.members.iter().filter(|member| member.id != id);
         if let Some(member) =
             others().find(|member| self.is_going(member)).filter(|_| !planted!(GoingIgnored))
         {
             return Err(self.returning(member));
         }
-        self.newest_template_holds(target, others())?;
+        self.check_newest_template(target, others())?;
         if planted!(AbsentBlocks) && others().any(|member| !self.counts(member)) {
             return Err(self.too_few(target, 0));
         }
+
         let staying: Vec<&Member> = others().filter(|member| self.counts(member)).collect();
-        let (stay, quorum) = (staying.len(), self.participation.quorum);
+        let stay = staying.len();
+        let quorum = self.participation.quorum;
+        // How many of those that stay are beyond the quorum, or `None` if they are too few.
         let spare = (stay + usize::from(planted!(OneTooFew))).checked_sub(quorum.q);
         let pairs = disconnected(&staying);
         if spare.is_some_and(|spare| can_spare(&pairs, spare)) {
             return Ok(Allowance::QuorumStays);
         }
-        let responses =
+
+        // No connected quorum stays. The remaining rules are the exceptions, and the reasons for a
+        // denial.
+        let is_responding =
             matches!(target.state, MemberState::Participating | MemberState::CatchingUp);
         let all_stay = stay == quorum.n.saturating_sub(1) || planted!(PausesTwice);
-        if quorum.may_be_absent() == 0 && responses && all_stay {
+        if quorum.may_be_absent() == 0 && is_responding && all_stay {
             return Ok(Allowance::Pauses);
         }
-        // One that votes and does not count yet is about to.
+
+        // A member that votes but has not settled yet is about to count.
         if let Some(member) =
             others().find(|member| member.votes() && !member.suspected && !self.is_settled(member))
         {
             return Err(self.returning(member));
         }
+
         if self.accepted {
             return match others().find(|member| self.is_returning(member)) {
                 Some(member) if !planted!(AcceptsMany) => Err(self.returning(member)),
                 _ => Ok(Allowance::Accepted),
             };
         }
+
         if spare.is_none() {
             return Err(self.too_few(target, stay));
         }
@@ -235,8 +256,10 @@ impl Budget<'_> {
         Err(Denial::Disconnected { name: target.name.clone(), pairs: pairs.join(", ") })
     }
 
-    /// When the first template since the last one that proved itself was made, at the latest, in Unix
-    /// milliseconds; nothing if the newest one did, or if no pod is older.
+    /// Returns when the run of unproven templates began at the latest, in Unix milliseconds.
+    ///
+    /// A template is proven once a member has settled with it. Returns `None` if the newest one is
+    /// proven, or if no pod has an older one.
     #[must_use]
     pub fn unproven_since(&self) -> Option<u64> {
         let members = &self.participation.members;
@@ -244,18 +267,21 @@ impl Budget<'_> {
         if members.iter().any(proves) || planted!(CorrectionTrusted) {
             return None;
         }
+
         let is_older = |pod: &&PodFacts| !pod.newest || planted!(OutageUnproves);
         members.iter().find_map(|member| member.pod.as_ref().filter(is_older)?.template_ms)
     }
 
-    /// Whether the members that run the newest template take part, so that `target` may get it.
-    fn newest_template_holds<'a>(
+    /// Checks that the members with the newest template participate, so that `target` may get it
+    /// too.
+    fn check_newest_template<'a>(
         &self,
         target: &Member,
         others: impl Iterator<Item = &'a Member> + Clone,
     ) -> Result<(), Denial> {
-        let newest = || others.clone().filter(|member| is_newest(member) || is_unmade(member));
+        let newest = || others.clone().filter(|member| is_newest(member) || lacks_pod(member));
         let proven = newest().any(|member| self.is_settled(member)) || planted!(UnprovenGoesOn);
+
         for member in newest().filter(|member| !self.is_settled(member)) {
             let is_excused = match member.state {
                 // Their volumes are at fault.
@@ -267,21 +293,23 @@ impl Budget<'_> {
             if is_excused {
                 continue;
             }
-            let young = self.is_returning(member);
-            if !young && is_broken(target) {
+
+            let is_returning = self.is_returning(member);
+            if !is_returning && is_broken(target) {
                 continue;
             }
+
             let restarted = member.pod.as_ref().is_some_and(|pod| pod.restarts > 0);
             if restarted && !planted!(RestartsIgnored) {
-                if !proven || young {
+                if !proven || is_returning {
                     return Err(stalled(member));
                 }
-            } else if young && !planted!(UnprovenGoesOn) {
+            } else if is_returning && !planted!(UnprovenGoesOn) {
                 if planted!(NoMinimumTime) && member.votes() {
                     continue;
                 }
                 return Err(self.returning(member));
-            } else if (!proven || is_unmade(member)) && !self.accepted {
+            } else if (!proven || lacks_pod(member)) && !self.accepted {
                 return Err(stalled(member));
             }
         }
@@ -289,40 +317,47 @@ impl Budget<'_> {
     }
 
     fn returning(&self, member: &Member) -> Denial {
-        let (name, why) = (member.name.clone(), state(member));
-        Denial::Returning { name, why, min_ready_ms: self.min_ready_ms }
+        Denial::Returning {
+            name: member.name.clone(),
+            why: describe_state(member),
+            min_ready_ms: self.min_ready_ms,
+        }
     }
 
-    /// Whether a member counts towards the quorum that stays.
+    /// Returns true if a member counts towards the quorum that stays.
     fn counts(&self, member: &Member) -> bool {
         (!member.suspected || planted!(SuspectCounts)) && self.is_settled(member)
     }
 
-    /// Whether a member has taken part for long enough.
+    /// Returns true if a member votes, has been ready for long enough, and keeps up with the chain.
+    /// For a member of another owner, only the first can be known.
     #[must_use]
     pub fn is_settled(&self, member: &Member) -> bool {
         if !member.is_ours() {
             return member.votes();
         }
         let Some(pod) = &member.pod else { return false };
-        let least = if pod.restarts > 0 && !planted!(RestartsIgnored) {
+
+        let required_ms = if pod.restarts > 0 && !planted!(RestartsIgnored) {
             LEAST_AFTER_RESTART_MS
         } else if planted!(NoMinimumTime) {
             0
         } else {
             self.min_ready_ms
         };
-        let long_enough = pod.ready
-            && pod.ready_since_ms.is_some_and(|since| self.now_ms.saturating_sub(since) >= least);
+        let ready_for_ms = pod.ready_since_ms.map(|since| self.now_ms.saturating_sub(since));
+        let long_enough = pod.ready && ready_for_ms.is_some_and(|ready_ms| ready_ms >= required_ms);
+
         let executed = member.report.as_ref().is_some_and(|report| {
             report.sequence.saturating_add(crate::participation::MAX_LAG) >= self.known_head
                 || planted!(StandstillCounts)
         });
+
         member.votes() && (long_enough || planted!(UnreadyCounts)) && executed
     }
 
-    /// Whether a member is about to take part again: its pod goes or was made a short while ago,
-    /// and it has not taken part for long enough.
+    /// Returns true if a member is about to participate again: its pod is being replaced or was
+    /// created recently, and it has not settled yet.
     #[must_use]
     pub fn is_returning(&self, member: &Member) -> bool {
         match &member.pod {
@@ -333,8 +368,8 @@ impl Budget<'_> {
         }
     }
 
-    /// Whether a member's pod is being deleted, or not there yet, and was so for no longer than a
-    /// pod takes. On a dead host a pod never goes.
+    /// Returns true if a member's pod is terminating or missing, for less than [`RETURN_LIMIT_MS`].
+    /// The limit is needed because a pod on a dead host never finishes terminating.
     fn is_going(&self, member: &Member) -> bool {
         match &member.pod {
             Some(pod) => {
@@ -353,9 +388,11 @@ impl Budget<'_> {
         time.is_some_and(|time| self.now_ms.saturating_sub(time) < limit)
     }
 
-    /// Whether a member that does not answer, or has lost its key, took no part for a while before
-    /// its pod was made, so that the template is not why it is absent. An earlier pod may have had
-    /// that template, too, or one that was as bad.
+    /// Returns true if a member does not respond or has lost its key, and was absent well before
+    /// its pod was created. The template is then not the cause.
+    ///
+    /// The absence must also precede the unproven templates, because an earlier pod may have had
+    /// this one too, or one that was as bad.
     fn was_absent_before(&self, member: &Member) -> bool {
         let template = |pod: &PodFacts| pod.template_ms.filter(|_| !planted!(EarlierPodIgnored));
         let times = member.pod.as_ref().map(|pod| [pod.created_ms, template(pod)]);
@@ -364,6 +401,7 @@ impl Budget<'_> {
             .absent_since_ms
             .zip(first)
             .is_some_and(|(since, first)| since.saturating_add(ABSENT_BEFORE_MS) < first);
+
         let lost_its_key = matches!(member.state, MemberState::Learner | MemberState::Waiting)
             && !planted!(BadVolumeBlocks);
         (member.report.is_none() || lost_its_key) && absent
@@ -385,6 +423,7 @@ impl Budget<'_> {
                 _ => described(member),
             })
             .collect();
+
         Denial::TooFewStay {
             name: target.name.clone(),
             stay,
@@ -394,7 +433,7 @@ impl Budget<'_> {
     }
 }
 
-/// The names of each two members that do not hear each other.
+/// Returns the names of each pair of members that are not connected to each other.
 fn disconnected<'a>(members: &[&'a Member]) -> Vec<(&'a str, &'a str)> {
     let pairs = members.iter().flat_map(|one| members.iter().map(move |other| (*one, *other)));
     pairs
@@ -403,18 +442,19 @@ fn disconnected<'a>(members: &[&'a Member]) -> Vec<(&'a str, &'a str)> {
         .collect()
 }
 
-/// Whether both members say that they do not hear each other: one alone may lie. We cannot ask a
-/// member of another owner, so there we believe our own node.
+/// Returns true if both members report that they are not connected, because one alone may lie. A
+/// member of another owner cannot be polled, so there our own node is believed.
 fn are_disconnected(one: &Member, other: &Member) -> bool {
-    let says = |who: &Member, of: &Member| {
-        who.report.as_ref().map(|report| is_connected_to(report, &of.name))
+    let reports_connection = |reporter: &Member, peer: &Member| {
+        reporter.report.as_ref().map(|report| is_connected_to(report, &peer.name))
     };
-    let words = [says(one, other), says(other, one)];
-    words.contains(&Some(false)) && !words.contains(&Some(true)) && !planted!(DisconnectedCount)
+    let claims = [reports_connection(one, other), reports_connection(other, one)];
+    claims.contains(&Some(false)) && !claims.contains(&Some(true)) && !planted!(DisconnectedCount)
 }
 
-/// Whether all others hear each other once so many members are left out. At most n - q are, so that
-/// to try both members of each pair takes no time.
+/// Returns true if leaving out at most `spare` members leaves none of the disconnected `pairs`.
+///
+/// `spare` is at most n - q, so trying both members of each pair is cheap.
 fn can_spare(pairs: &[(&str, &str)], spare: usize) -> bool {
     let Some((one, other)) = pairs.first() else { return true };
     let without = |out: &str| {
@@ -424,39 +464,40 @@ fn can_spare(pairs: &[(&str, &str)], spare: usize) -> bool {
     spare > 0 && (without(one) || without(other))
 }
 
-/// Whether a member's pod was made from the newest template.
+/// Returns true if a member's pod was created from the newest template.
 pub(crate) fn is_newest(member: &Member) -> bool {
     member.pod.as_ref().is_some_and(|pod| pod.newest)
 }
 
-/// Whether a member that does not take part got a template that did not prove itself. The next one
-/// costs it nothing, and may be the correction.
+/// Returns true if a member does not vote, and has a template that did not prove itself. The next
+/// template costs it nothing, and may be the correction.
 fn is_broken(member: &Member) -> bool {
     let times = member.pod.as_ref().and_then(|pod| pod.created_ms.zip(pod.template_ms));
-    let is_unproven = times.is_some_and(|(made, first)| made >= first);
+    let is_unproven = times.is_some_and(|(created, first)| created >= first);
     is_unproven && !member.votes() && !planted!(BrokenWaits)
 }
 
-/// Whether Kubernetes makes no pod for a member. The newest template may be at fault, and any other
-/// pod that goes now would be missing, too.
-fn is_unmade(member: &Member) -> bool {
+/// Returns true if a member of ours has no pod. The newest template may be why Kubernetes creates
+/// none, and then any other pod that goes now would stay missing too.
+fn lacks_pod(member: &Member) -> bool {
     member.is_ours() && member.pod.is_none() && !planted!(UnmadeIgnored)
 }
 
 fn stalled(member: &Member) -> Denial {
-    Denial::Stalled { name: member.name.clone(), why: state(member) }
+    Denial::Stalled { name: member.name.clone(), why: describe_state(member) }
 }
 
-fn state(member: &Member) -> String {
+fn describe_state(member: &Member) -> String {
     let restarts = member.pod.as_ref().map_or(0, |pod| pod.restarts);
-    let times = match restarts {
+    let restart_note = match restarts {
         0 => String::new(),
         1 => "; its container was restarted once".to_string(),
         more => format!("; its container was restarted {more} times"),
     };
+
     let message = member.message.as_deref().unwrap_or(match member.state {
         MemberState::Participating => "it is participating",
         _ => "no reason given",
     });
-    format!("{}: {message}{times}", member.state.as_str())
+    format!("{}: {message}{restart_note}", member.state.as_str())
 }

@@ -1,8 +1,11 @@
-//! The validators of the newest epoch, proven from the genesis on.
+//! Proves who the validators of the newest epoch are.
 //!
-//! The rule that it keeps: no node is believed about who is a validator. The validators of each
-//! epoch signed for those of the next one, so that one honest answer suffices, and no number of
-//! liars can add a step.
+//! An epoch is a period with fixed validators and admins. The genesis, the signed document that
+//! starts the chain, names those of the first. The validators of each epoch sign for those of the
+//! next.
+//!
+//! Invariant: no node is believed about who is a validator. Only those signatures count, so one
+//! honest response suffices, and no number of liars can add an epoch.
 
 use cretoai_types::{
     EpochStep, Genesis, Hash, PublicKey, ReceiptError, Sequence, Validators, Verifier,
@@ -12,23 +15,23 @@ use std::collections::BTreeSet;
 /// An epoch whose validators are proven.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProvenEpoch {
-    /// The chain.
+    /// The chain's id.
     pub chain: Hash,
     /// The validators, with the number of the epoch.
     pub validators: Validators,
-    /// The names of validators of the epoch before that are none in this one.
+    /// The names of the previous epoch's validators that are none in this one.
     pub left: Vec<String>,
     /// The sequence that ended the epoch before, or before which the chain began.
     pub opened_at: Sequence,
-    /// Fingerprints of all keys that are or were a validator's or an admin's. The chain never takes
-    /// one again.
+    /// Fingerprints of all keys that are or were a validator's or an admin's. The chain never
+    /// accepts one again.
     pub used: BTreeSet<Hash>,
     /// Fingerprints of all keys that are or were an admin's.
     pub admins_ever: BTreeSet<Hash>,
 }
 
 impl ProvenEpoch {
-    /// The first epoch, which the genesis describes.
+    /// Returns the first epoch, which the genesis describes.
     #[must_use]
     pub fn first(genesis: &Genesis) -> Self {
         let validators = genesis.validators();
@@ -42,11 +45,11 @@ impl ProvenEpoch {
         }
     }
 
-    /// Follows the ends of epochs, from the end of this one on. Ends of earlier epochs are passed
-    /// over.
+    /// Advances through `ends`, each of which is the signed end of an epoch and names the next
+    /// validators. Ends of earlier epochs are skipped.
     ///
     /// # Errors
-    /// The first end that does not verify. What came before it is followed.
+    /// If an end does not verify. The ends before it have been applied.
     pub fn follow(
         &mut self,
         ends: &[EpochStep],
@@ -57,7 +60,9 @@ impl ProvenEpoch {
                 continue;
             }
             end.verify(self.chain, &self.validators, verifier)?;
-            let stays = |name: &str| end.validators.members.iter().any(|one| one.name == name);
+
+            let stays =
+                |name: &str| end.validators.members.iter().any(|member| member.name == name);
             let names = self.validators.members.iter().map(|member| &member.name);
             self.left = names.filter(|name| !stays(name)).cloned().collect();
             self.opened_at = end.certificate.state.sequence;

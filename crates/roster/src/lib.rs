@@ -1,20 +1,24 @@
-//! The members of a chain: which facts they agree on, which of them take part, and which may be
-//! disturbed.
+//! Decides from the nodes' reports which validators of a chain participate, which may be disrupted,
+//! and which join or leave next. The operator calls it in each reconcile.
 //!
-//! | module | its question |
+//! A member is a validator of the current epoch, a period with fixed validators that begins with
+//! the genesis or with a change of them. Nodes may lie, so `w` (the weak quorum) of them have to
+//! agree: so many that one is honest.
+//!
+//! | module | subject |
 //! |---|---|
 //! | [`epoch`] | the validators of the newest epoch, proven from the genesis on |
 //! | [`roster`] | the members of an epoch, and the pod of each |
 //! | [`report`] | what one node reports about itself, and Kubernetes about its pod |
 //! | [`agree`] | facts that `w` nodes report alike: no others about the chain are believed |
 //! | [`participation`] | the state of each member |
-//! | [`budget`] | whether a member may be taken away now |
-//! | [`rollout`] | which member is taken away next |
+//! | [`budget`] | whether a member may be taken down now |
+//! | [`rollout`] | which member is restarted next |
 //! | [`membership`] | which node joins or leaves next |
 //!
-//! The rule that it keeps: a member counts towards the quorum that must stay only if it surely
-//! votes, and it is free to be taken away only if it surely does not. Everything is a pure function
-//! of its input; the crate knows the chain's objects and neither Kubernetes nor HTTP.
+//! Invariant: a member counts towards the quorum that must stay only if it surely votes, and it is
+//! free to be taken down only if it surely does not. Everything is a pure function of its input.
+//! The crate knows the chain's types, and neither the Kubernetes API nor HTTP.
 
 pub mod agree;
 pub mod budget;
@@ -27,7 +31,8 @@ pub mod report;
 pub mod rollout;
 pub mod roster;
 
-/// Whether a test planted this breakage of a rule. Never, in an operator.
+/// Evaluates to true if a test has planted this deliberate bug (see the module `mutants`). Without
+/// the feature `mutants`, as in the operator, it is always false.
 macro_rules! planted {
     ($mutant:ident) => {{
         #[cfg(feature = "mutants")]

@@ -1,18 +1,24 @@
-//! Which change of the validators is ordered next, and what the others wait for.
+//! Decides which change of the validators is submitted next, and what the other changes wait for.
 //!
-//! - One change at a time. Each ends an epoch.
-//! - No change is ordered unless a quorum of the validators *after* it takes part now: otherwise
-//!   the chain would stop for good, because only the chain itself can change its validators.
-//! - A node joins only once it follows the chain, and one at a time: the next node joins when the
-//!   one before takes part.
+//! An epoch is a period with fixed validators. A node that joins first follows the chain without a
+//! vote, and afterwards backfills: it copies the older records from its peers. A chain may have
+//! several owners, each of whom runs some of the validators. The rules:
+//!
+//! - One change is made at a time. Each ends an epoch.
+//! - No change is submitted unless a quorum of the validators *after* it participates now.
+//!   Otherwise the chain would stop for good, because only the chain itself can change its
+//!   validators.
+//! - A node joins only once it follows the chain, and once the one that joined before it
+//!   participates.
 //! - A validator that lost its volume, or whose volume is an older copy, is replaced before others
 //!   join or leave. Its old key never counts again.
 //! - No validator leaves while another one backfills, because it may hold the last copy.
-//! - While several owners are signing a change, no other change takes its place.
-//! - Validators leave from the highest ordinal down. If that one's leaving would stop the chain,
-//!   another surplus one goes first.
-//! - In a chain of several owners, nobody removes the validators of another owner, unless that owner
-//!   is to leave the chain. In a chain of one owner, validators that this owner does not run leave.
+//! - While several owners are signing a change, no other change supersedes it.
+//! - Validators leave from the highest ordinal down. If the removal of the highest would stop the
+//!   chain, another surplus one goes first.
+//! - In a chain of several owners, nobody removes the validators of another owner, unless that
+//!   owner is to leave the chain. In a chain of one owner, validators that this owner does not run
+//!   leave.
 
 use crate::{
     participation::{MAX_LAG, Member, Participation, described},
@@ -22,7 +28,8 @@ use crate::{
 use cretoai_types::{FaultModel, NodeId, PublicKey, Quorum, owner_of};
 use std::collections::BTreeMap;
 
-/// A pod of ours whose key is no validator's: it was attested in this poll.
+/// A node of ours whose key is no validator's. Its key and pod were verified (attested) in this
+/// poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinCandidate {
     /// The key with which it would join.
@@ -36,11 +43,11 @@ pub struct JoinCandidate {
 /// The validators that there should be.
 #[derive(Clone, Debug)]
 pub struct DesiredMembership<'a> {
-    /// How many validators: those of the pods with the lowest ordinals.
+    /// The number of validators. They run in the pods with the lowest ordinals.
     pub count: usize,
     /// The epoch whose validators were polled.
     pub epoch: u64,
-    /// The validator with whose joining that epoch began, if it began so.
+    /// The validator that joined at the start of that epoch, if one did.
     pub joined: Option<NodeId>,
     /// Attested pods that are no validators, by ordinal.
     pub joining_nodes: &'a BTreeMap<usize, JoinCandidate>,
@@ -62,13 +69,13 @@ pub struct DesiredMembership<'a> {
 pub enum MembershipChange {
     /// The pod of this ordinal becomes a validator.
     Add(usize),
-    /// The pod of this ordinal takes the place of the validator with this id, whose pod it is.
+    /// The pod of this ordinal, which has a new key, replaces its former validator with this id.
     Replace(NodeId, usize),
     /// The validator with this id leaves.
     Remove(NodeId),
 }
 
-/// Why a change is not ordered now.
+/// Why a change is not submitted now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WaitReason {
     /// Nothing is known about a divided chain.
@@ -83,7 +90,7 @@ pub enum WaitReason {
     /// The node is not attested yet.
     #[error("its node is not attested yet")]
     NotAttested,
-    /// The node copies the chain.
+    /// The node is still copying the chain.
     #[error("its node is syncing the chain ({at} of {head} sequences)")]
     Behind {
         /// The newest sequence that it executed.
@@ -91,7 +98,7 @@ pub enum WaitReason {
         /// The newest sequence that is agreed on.
         head: u64,
     },
-    /// The validator that joined last has not taken part yet.
+    /// The validator that joined last does not participate yet.
     #[error("{0}, which joined last, is not participating yet")]
     Joining(String),
     /// A validator that stays has not copied all older records yet.
@@ -117,9 +124,9 @@ pub enum WaitReason {
     TooFew {
         /// How many validators there would be.
         size: usize,
-        /// How many of them would have to take part.
+        /// How many of them would have to participate.
         needed: usize,
-        /// How many of them take part now.
+        /// How many of them participate now.
         up: usize,
         /// The others, each with the reason.
         missing: String,
@@ -127,7 +134,7 @@ pub enum WaitReason {
 }
 
 impl WaitReason {
-    /// Whether only a person, or the return of absent validators, takes it away.
+    /// Returns true if only a person, or the return of absent validators, can end the wait.
     #[must_use]
     pub const fn blocks(&self) -> bool {
         matches!(
@@ -143,36 +150,41 @@ impl WaitReason {
 /// The changes among the validators that are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingChanges {
-    /// The change to order now.
+    /// The change to submit now.
     pub order: Option<MembershipChange>,
-    /// The other changes that are wanted, each with what it waits for.
+    /// The changes that cannot be submitted yet, each with what it waits for.
     pub waits: Vec<(MembershipChange, WaitReason)>,
 }
 
-/// Compares the validators with what there is to be.
+/// Compares the validators with the desired ones, and picks the most urgent change that is safe
+/// now.
 #[must_use]
 pub fn pending_changes(
     participation: &Participation,
     desired: &DesiredMembership<'_>,
 ) -> PendingChanges {
     let mut pending_changes = PendingChanges::default();
-    let tasks = tasks(participation, desired);
-    let signing = desired.signing.filter(|task| tasks.contains(task));
-    for task in tasks {
+    let changes = desired_changes(participation, desired);
+    let signing = desired.signing.filter(|change| changes.contains(change));
+
+    for change in changes {
         let is_next =
-            pending_changes.order.is_none() && signing.is_none_or(|signing| signing == task);
-        match hindrance(participation, desired, task) {
-            None if is_next => pending_changes.order = Some(task),
+            pending_changes.order.is_none() && signing.is_none_or(|signing| signing == change);
+        match reason_to_wait(participation, desired, change) {
+            None if is_next => pending_changes.order = Some(change),
             // It has its turn in the next epoch.
             None => {}
-            Some(wait_reason) => pending_changes.waits.push((task, wait_reason)),
+            Some(wait_reason) => pending_changes.waits.push((change, wait_reason)),
         }
     }
     pending_changes
 }
 
-/// The changes that are wanted, the most urgent first.
-fn tasks(participation: &Participation, desired: &DesiredMembership<'_>) -> Vec<MembershipChange> {
+/// Returns the changes that lead to the desired validators, the most urgent first.
+fn desired_changes(
+    participation: &Participation,
+    desired: &DesiredMembership<'_>,
+) -> Vec<MembershipChange> {
     let stays = |ordinal: usize| ordinal < desired.count;
     let replaced = participation.members.iter().filter_map(|member| {
         let ordinal = member.ordinal.filter(|ordinal| stays(*ordinal))?;
@@ -181,26 +193,29 @@ fn tasks(participation: &Participation, desired: &DesiredMembership<'_>) -> Vec<
             .contains_key(&ordinal)
             .then_some(MembershipChange::Replace(member.id, ordinal))
     });
+
     let missing = (0..desired.count)
         .filter(|ordinal| participation.at(*ordinal).is_none())
         .map(MembershipChange::Add);
+
     let is_surplus = |member: &&Member| match member.ordinal {
         Some(ordinal) => !stays(ordinal),
         None => !desired.is_shared || desired.expels == Some(owner_of(&member.name)),
     };
     let mut surplus: Vec<&Member> = participation.members.iter().filter(is_surplus).collect();
     surplus.sort_by_key(|member| std::cmp::Reverse(member.ordinal));
+
     replaced
         .chain(missing)
         .chain(surplus.into_iter().map(|member| MembershipChange::Remove(member.id)))
         .collect()
 }
 
-/// Why a change is not ordered now.
-fn hindrance(
+/// Returns why a change must wait, or `None` if it is safe now.
+fn reason_to_wait(
     participation: &Participation,
     desired: &DesiredMembership<'_>,
-    task: MembershipChange,
+    change: MembershipChange,
 ) -> Option<WaitReason> {
     if let Some(sequence) = participation.agreement.divided_at {
         return Some(WaitReason::Divided(sequence));
@@ -208,21 +223,23 @@ fn hindrance(
     if participation.agreement.term.as_ref().is_none_or(|term| term.epoch != desired.epoch) {
         return Some(WaitReason::Epoch(desired.epoch));
     }
-    let joins = match task {
+
+    let joining_ordinal = match change {
         MembershipChange::Add(ordinal) | MembershipChange::Replace(_, ordinal) => Some(ordinal),
         MembershipChange::Remove(_) => None,
     };
-    if let Some(ordinal) = joins {
+    if let Some(ordinal) = joining_ordinal {
         let Some(joining_node) = desired.joining_nodes.get(&ordinal) else {
             return Some(WaitReason::NotAttested);
         };
-        if let MembershipChange::Replace(id, _) = task {
+        if let MembershipChange::Replace(id, _) = change {
             let suspected = participation.member(id).is_some_and(|member| member.suspected);
             let is_allowed = desired.replaces || (desired.replaces_suspects && suspected);
             if !is_allowed {
                 return Some(WaitReason::NeedsManualReplacement);
             }
         }
+
         let head = participation.agreement.head.as_ref().map_or(0, |head| head.sequence);
         let follows = joining_node.epoch == Some(desired.epoch)
             && joining_node.sequence.saturating_add(MAX_LAG) >= head;
@@ -230,53 +247,58 @@ fn hindrance(
             return Some(WaitReason::Behind { at: joining_node.sequence, head });
         }
     }
-    if let MembershipChange::Add(_) = task
+
+    if let MembershipChange::Add(_) = change
         && let Some(last) = desired.joined.and_then(|id| participation.member(id))
         && !last.votes()
         && !planted!(JoiningIgnored)
     {
         return Some(WaitReason::Joining(last.name.clone()));
     }
-    let (goes, joins) = match task {
+
+    let (leaving_id, joins) = match change {
         MembershipChange::Add(_) => (None, 1),
         MembershipChange::Replace(id, _) => (Some(id), 1),
         MembershipChange::Remove(id) => (Some(id), 0),
     };
     // The volume of a validator that is replaced is gone already.
-    too_few(participation, goes, joins)
-        .or_else(|| backfilling(participation, goes.filter(|_| joins == 0)?))
+    too_few(participation, leaving_id, joins)
+        .or_else(|| backfilling(participation, leaving_id.filter(|_| joins == 0)?))
 }
 
-/// Whether `own` has older records than all `others`, one of which failed to backfill.
+/// Returns true if `own` has older records than all `others`, one of which failed to backfill.
 #[must_use]
 pub fn is_only_copy(own: History, others: &[History]) -> bool {
     let Some(oldest) = own.first else { return false };
-    others.iter().any(|it| it.is_truncated)
-        && others.iter().all(|it| it.first.is_none_or(|first| first > oldest))
+    others.iter().any(|other| other.is_truncated)
+        && others.iter().all(|other| other.first.is_none_or(|first| first > oldest))
 }
 
-/// Whether another validator may still need the records of the one that `goes`.
+/// Returns a reason to wait if another validator may still need the records of `leaving_id`.
 ///
 /// A backfill waits for absent validators, and a Byzantine one can stall it. Those may therefore
 /// go, provided that a validator with all their records stays.
 #[must_use]
-pub fn backfilling(participation: &Participation, goes: NodeId) -> Option<WaitReason> {
-    let stay = || participation.ours().filter(|member| member.id != goes && !member.suspected);
-    let leaving = participation.member(goes)?;
-    let Some((member, percent)) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))
+pub fn backfilling(participation: &Participation, leaving_id: NodeId) -> Option<WaitReason> {
+    let staying =
+        || participation.ours().filter(|member| member.id != leaving_id && !member.suspected);
+    let leaving = participation.member(leaving_id)?;
+    let Some((member, percent)) =
+        staying().find_map(|member| Some((member, member.history.backfill_percent?)))
     else {
-        let others: Vec<_> = stay().map(|it| it.history).collect();
+        let others: Vec<_> = staying().map(|member| member.history).collect();
         // A Byzantine validator could claim the last copy forever.
         let must_stay = leaving.serves_history()
             && !leaving.suspected
             && is_only_copy(leaving.history, &others);
         return must_stay.then(|| WaitReason::OnlyCopy(leaving.name.clone()));
     };
+
     // The records of a validator that runs elsewhere are not known, and it keeps its volume.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
-    let has_copy = stay().filter(|it| it.serves_history()).any(|it| {
-        it.history.backfill_percent.is_none()
-            && it.history.first.is_some_and(|first| first <= oldest)
+    let has_copy = staying().filter(|member| member.serves_history()).any(|member| {
+        member.history.backfill_percent.is_none()
+            && member.history.first.is_some_and(|first| first <= oldest)
     });
     let is_unreliable = leaving.suspected || !leaving.serves_history();
     let may_go = is_unreliable && (has_copy || planted!(LastCopyLeaves));
@@ -284,28 +306,30 @@ pub fn backfilling(participation: &Participation, goes: NodeId) -> Option<WaitRe
         .then(|| WaitReason::Backfilling(member.name.clone(), percent))
 }
 
-/// Whether too few of the validators take part now once this one is gone, and so many have joined
-/// that follow the chain.
+/// Returns a reason to wait if too few validators would participate after a change, in which
+/// `leaving_id` leaves and `joins` nodes join. Those are assumed to follow the chain already.
 #[must_use]
 pub fn too_few(
     participation: &Participation,
-    goes: Option<NodeId>,
+    leaving_id: Option<NodeId>,
     joins: usize,
 ) -> Option<WaitReason> {
-    let stay = || participation.members.iter().filter(|member| Some(member.id) != goes);
+    let staying = || participation.members.iter().filter(|member| Some(member.id) != leaving_id);
     let counts =
         |member: &&Member| (member.votes() && !member.suspected) || planted!(AbsentCountsAfter);
-    let size = stay().count() + joins;
+
+    let size = staying().count() + joins;
     let needed = if planted!(OldQuorumSuffices) {
         participation.quorum.q.min(size)
     } else {
         Quorum::of_protocol(size, FaultModel::Byzantine, participation.protocol).q
     };
-    let up = stay().filter(counts).count() + joins;
+    let up = staying().filter(counts).count() + joins;
     if up >= needed {
         return None;
     }
-    let missing = stay().filter(|member| !counts(member)).map(|member| {
+
+    let missing = staying().filter(|member| !counts(member)).map(|member| {
         if member.suspected { format!("{} (suspected)", member.name) } else { described(member) }
     });
     Some(WaitReason::TooFew { size, needed, up, missing: missing.collect::<Vec<_>>().join(", ") })

@@ -1,13 +1,17 @@
-//! Deliberate breakages of single rules: random histories, or the test of the rule, catch each.
+//! Deliberate bugs for mutation testing, each of which breaks one rule of this crate.
+//!
+//! The rules ask `planted!` whether their bug is switched on. The tests switch on one at a time,
+//! and check that random histories, or the test of that rule, fail. A member is "free" if it may be
+//! taken down regardless of the quorum.
 
 use std::cell::Cell;
 
 /// A broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// A member that its peers do not hear counts as taking part.
+    /// A member that its peers are not connected to counts as participating.
     IsolatedCounts,
-    /// A member that says that it is not ready counts as taking part.
+    /// A member that reports that it is not ready counts as participating.
     UnreadyCounts,
     /// A validator that is behind is free.
     LaggingIsFree,
@@ -15,7 +19,7 @@ pub enum Mutant {
     UnreachableIsFree,
     /// A suspected member counts towards the quorum that stays.
     SuspectCounts,
-    /// A divided chain is rolled.
+    /// A rollout continues on a chain with conflicting chain hashes.
     DividedIsRolled,
     /// A member whose chain hash contradicts the others is free.
     DissentingIsFree,
@@ -23,7 +27,7 @@ pub enum Mutant {
     GoingIgnored,
     /// The next member goes although the one before has only just come back.
     NoMinimumTime,
-    /// The next member goes although the one before was restarted since it was made.
+    /// The next member goes although the container of the one before has restarted.
     RestartsIgnored,
     /// The next member goes although the newest template has not proven itself.
     UnprovenGoesOn,
@@ -31,7 +35,7 @@ pub enum Mutant {
     DissentIgnored,
     /// One member less than a quorum may stay.
     OneTooFew,
-    /// Members that do not hear each other count as one quorum.
+    /// Members that are not connected to each other count as one quorum.
     DisconnectedCount,
     /// Any absent member blocks all others.
     AbsentBlocks,
@@ -39,20 +43,20 @@ pub enum Mutant {
     NotServingBlocks,
     /// The suspected member is replaced last.
     SuspectLast,
-    /// A member that its peers do not hear, or that hangs, is free.
+    /// A member that its peers are not connected to, or that hangs, is free.
     SilentIsFree,
     /// A member that holds another key is free.
     ForeignIsFree,
-    /// A member that contradicted the others is no evidence while it does not answer.
+    /// A member that contradicted the others is no evidence while it does not respond.
     DissentForgotten,
-    /// The next member goes although Kubernetes makes no pod for the one before.
+    /// The next member goes although Kubernetes creates no pod for the one before.
     UnmadeIgnored,
     /// A pod that is younger than the absence of its member excuses the template, although an
     /// earlier pod had the same one.
     EarlierPodIgnored,
     /// A member that a bad template broke excuses the next template, which may be as bad.
     CorrectionTrusted,
-    /// A template that all members run is unproven again once none of them takes part.
+    /// A template that all members run is unproven again once none of them participates.
     OutageUnproves,
     /// A member that a bad template broke gets no correction while another one stays away with it.
     BrokenWaits,
@@ -60,15 +64,15 @@ pub enum Mutant {
     BadVolumeBlocks,
     /// A pod that does not come back is waited for without an end.
     WaitsForEver,
-    /// A member that does not move on counts as taking part.
+    /// A member whose sequence does not advance counts as participating.
     StandstillCounts,
     /// A chain that tolerates no absent member is paused although one is absent already.
     PausesTwice,
-    /// A person who accepts a pause has several members taken away at once.
+    /// Once a person accepts a pause, several members are taken down at once.
     AcceptsMany,
     /// A node joins although it does not follow the chain yet.
     BehindJoins,
-    /// The next node joins although the one before does not take part yet.
+    /// The next node joins although the one before does not participate yet.
     JoiningIgnored,
     /// Absent validators count towards the quorum after a change.
     AbsentCountsAfter,
@@ -81,11 +85,11 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// Those of the rules about joining and leaving.
+    /// The mutants of the rules about joining and leaving that random histories catch.
     pub const OF_MEMBERSHIP: [Self; 4] =
         [Self::BehindJoins, Self::JoiningIgnored, Self::AbsentCountsAfter, Self::OldQuorumSuffices];
 
-    /// Those of the rules about taking a member away for a while that random histories catch.
+    /// The mutants of the rules about rollouts that random histories catch.
     pub const OF_ROLLOUTS: [Self; 17] = [
         Self::IsolatedCounts,
         Self::UnreadyCounts,
@@ -111,12 +115,12 @@ thread_local! {
     static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
 }
 
-/// Plants a breakage in this thread, or takes it away.
+/// Switches a mutant on for this thread, or all off with `None`.
 pub fn plant(mutant: Option<Mutant>) {
     PLANTED.set(mutant);
 }
 
-/// Whether a test fails with this breakage planted.
+/// Returns true if `test` panics with this mutant planted.
 #[must_use]
 pub fn is_caught(mutant: Mutant, test: fn()) -> bool {
     plant(Some(mutant));

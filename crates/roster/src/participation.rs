@@ -1,7 +1,11 @@
-//! The state of each member, derived from one poll of the nodes and from their pods.
+//! Derives the state of each member (a validator of the chain) from one poll of the nodes, and from
+//! their pods. The disruption budget and the membership changes are decided from the result.
 //!
-//! A node is believed only about its own state, and only against its interest: that it takes part
-//! is confirmed by the members that hear it.
+//! Invariant: a node is believed only about its own state, and only against its interest. Its claim
+//! to participate has to be confirmed by the members that are connected to it.
+//!
+//! `w` is the weak quorum: so many validators that one of them is honest. A sequence is a record's
+//! position in the chain. A chain may have several owners, and only our own nodes can be polled.
 
 use crate::{
     agree::{self, Agreement},
@@ -14,37 +18,37 @@ use crate::{
 use cretoai_types::{NodeId, Quorum, believed, owner_of};
 use std::collections::BTreeMap;
 
-/// A validator that is further behind than this does not vote now. As many records as a node
-/// reports.
+/// A validator that is more sequences behind than this does not vote now. It equals the number of
+/// recent records in a node's report.
 pub(crate) const MAX_LAG: u64 = 64;
-/// Reports of one poll are up to two seconds apart, and hundreds of decisions fit between them: a
-/// node that claims to be caught up is contradicted only beyond this.
+/// How far a node that claims to be caught up may be behind the agreed head. The reports of one
+/// poll are up to two seconds apart, and hundreds of decisions fit between them.
 const MAX_SKEW: u64 = 4096;
-/// A peer that was not heard for so long is not heard, as the nodes count it.
+/// A peer that has been silent for longer counts as disconnected. The nodes use the same limit.
 pub const CONNECTED_WITHIN_MS: u64 = 1_000;
 
-/// How a validator stands.
+/// The state of a validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     /// It votes on the newest records.
     Participating,
     /// It is a validator that is behind: it may vote again at any moment.
     CatchingUp,
-    /// It asks the others what it signed before it was started again, and does not vote yet.
+    /// It has restarted, and asks the others what it signed before. It does not vote yet.
     Checking,
-    /// It answers us, but its peers do not hear it or it does not hear them.
+    /// It responds to us, but is not connected to enough of its peers.
     Isolated,
-    /// It follows without a vote.
+    /// It follows the chain without a vote.
     Learner,
-    /// It has no genesis yet.
+    /// It does not have the genesis, which starts the chain, yet.
     Waiting,
     /// Its pod does not run.
     Down,
     /// Its pod runs and refuses connections: the process does not serve.
     NotServing,
-    /// Its container runs, but is not ready and does not answer us: it starts, or hangs.
+    /// Its container runs, but is not ready and does not respond to us: it starts, or hangs.
     Silent,
-    /// Its pod is ready, but does not answer us.
+    /// Its pod is ready, but does not respond to us.
     Unreachable,
     /// It has another key or chain than the roster says.
     Foreign,
@@ -55,7 +59,7 @@ pub enum MemberState {
 }
 
 impl MemberState {
-    /// As `status.members[].role`.
+    /// Returns the value for `status.members[].role`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -73,7 +77,7 @@ impl MemberState {
         }
     }
 
-    /// Whether a member in this state surely casts no vote now.
+    /// Returns true if a member in this state surely casts no vote now.
     #[must_use]
     pub fn cannot_vote(self) -> bool {
         match self {
@@ -92,80 +96,84 @@ impl MemberState {
 /// A validator, or the pod that is to become one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// Its id on the chain; before birth, the id that it will have.
+    /// The member's id on the chain. Before the bootstrap, it is the id that the member will have.
     pub id: NodeId,
     /// The ordinal of its pod, unless it runs elsewhere.
     pub ordinal: Option<usize>,
-    /// Its name, which is that of its pod.
+    /// The member's name, which is that of its pod.
     pub name: String,
     /// Fingerprint of the key that the roster names for it, or that it attested.
     pub fingerprint: Option<String>,
-    /// How it stands.
+    /// The state that was derived for the member.
     pub state: MemberState,
-    /// The reason why it waits, or its fault.
+    /// Why the member waits, or what has failed.
     pub message: Option<String>,
-    /// Its report.
+    /// The member's report in this poll, if it gave one.
     pub report: Option<SelfReport>,
     /// The history that it reported last, in this poll or an earlier one.
     pub history: History,
-    /// Its version.
+    /// The release that the member runs.
     pub version: Option<String>,
-    /// Whether the chain holds proof of violations of it, as `w` nodes said last.
+    /// Whether the chain holds proof that the member broke the protocol, as `w` nodes last agreed.
     pub suspected: bool,
-    /// Whether as many members hear it as prove that it is connected.
+    /// Whether enough members report a connection to it to prove that it is connected.
     pub is_connected: bool,
-    /// Its pod.
+    /// The member's pod, if it has one here.
     pub pod: Option<PodFacts>,
     /// Since when it surely casts no vote, as the previous poll knew, in Unix milliseconds.
     pub absent_since_ms: Option<u64>,
 }
 
 impl Member {
-    /// Whether this owner runs the member.
+    /// Returns true if this owner runs the member.
     #[must_use]
     pub const fn is_ours(&self) -> bool {
         self.ordinal.is_some()
     }
 
-    /// Whether peers can surely fetch records from it. A nearly full disk does not prevent that.
+    /// Returns true if peers can surely fetch records from the member. A nearly full disk does not
+    /// prevent that.
     pub(crate) fn serves_history(&self) -> bool {
         let is_full = self.report.as_ref().is_some_and(|report| report.storage_low);
         self.votes() || (is_full && self.is_connected && self.state == MemberState::Participating)
     }
 
-    /// Whether the member surely votes. Both the member itself and the members that hear it must
-    /// say so. We cannot ask a member of another owner, so for that one the others' reports
-    /// suffice. A member whose disk is nearly full votes, but nobody may count on it.
+    /// Returns true if the member surely votes.
+    ///
+    /// Both the member itself and its peers must report so. A member of another owner cannot be
+    /// polled, so for it the peers' reports suffice. A member whose disk is nearly full does vote,
+    /// but the result is false because nobody may count on it.
     #[must_use]
     pub fn votes(&self) -> bool {
-        let says = !self.is_ours() || self.report.as_ref().is_some_and(|report| report.ready);
+        let claims_ready =
+            !self.is_ours() || self.report.as_ref().is_some_and(|report| report.ready);
         self.state == MemberState::Participating
-            && (says || planted!(UnreadyCounts))
+            && (claims_ready || planted!(UnreadyCounts))
             && (self.is_connected || planted!(IsolatedCounts))
     }
 }
 
-/// All validators.
+/// The state of every validator, and what they agree on.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Participation {
-    /// In the order of their ids.
+    /// The members, in the order of their ids.
     pub members: Vec<Member>,
     /// The facts that `w` of them agree on.
     pub agreement: Agreement,
-    /// How many a decision needs.
+    /// The sizes of the chain's quorums.
     pub quorum: Quorum,
     /// The protocol version in force, which sets the quorum of any other number of validators.
     pub protocol: u32,
 }
 
 impl Participation {
-    /// How many take part.
+    /// Returns how many members participate.
     #[must_use]
     pub fn participating(&self) -> usize {
         self.members.iter().filter(|member| member.state == MemberState::Participating).count()
     }
 
-    /// How many say that they hear a quorum and have caught up.
+    /// Returns how many members report that they are connected to a quorum and have caught up.
     #[must_use]
     pub fn ready(&self) -> usize {
         let ready =
@@ -173,46 +181,49 @@ impl Participation {
         self.members.iter().filter(ready).count()
     }
 
-    /// The members that this owner runs: all of them, unless the chain has several owners.
+    /// Returns the members that this owner runs: all of them, unless the chain has several owners.
     pub fn ours(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.is_ours())
     }
 
-    /// In a chain of several owners, those that have more members than may be faulty. Each of them
-    /// can stop the chain alone. If no owner has so many, the chain has at least four owners.
+    /// In a chain of several owners, describes those that have more members than may be faulty.
+    ///
+    /// Each of them can stop the chain alone. If there is none, the chain has at least four owners.
     #[must_use]
     pub fn dominant(&self) -> Vec<String> {
         if self.members.iter().all(Member::is_ours) {
             return Vec::new();
         }
+
         let mut owners: BTreeMap<&str, usize> = BTreeMap::new();
         for member in &self.members {
             *owners.entry(owner_of(&member.name)).or_default() += 1;
         }
+
         let large = owners.into_iter().filter(|(_, count)| *count > self.quorum.f);
         large.map(|(owner, count)| format!("{owner} with {count}")).collect()
     }
 
-    /// The member of this id.
+    /// Returns the member with this id.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// The member whose pod has this ordinal.
+    /// Returns the member whose pod has this ordinal.
     #[must_use]
     pub fn at(&self, ordinal: usize) -> Option<&Member> {
         self.members.iter().find(|member| member.ordinal == Some(ordinal))
     }
 
-    /// The names of the members whose chain hash contradicts `w` others.
+    /// Returns the names of the members whose chain hash contradicts `w` others.
     #[must_use]
     pub fn dissenters(&self) -> Vec<&str> {
         let dissents = |member: &&Member| self.agreement.dissenters.contains(&member.id);
         self.members.iter().filter(dissents).map(|member| member.name.as_str()).collect()
     }
 
-    /// The members that do not take part, each with the reason.
+    /// Describes the members that do not participate, each with the reason.
     #[must_use]
     pub fn absent(&self) -> Vec<String> {
         let absent =
@@ -221,11 +232,11 @@ impl Participation {
     }
 }
 
-/// A member, its state and the reason in one phrase.
+/// Describes a member in one phrase: its name, its state and the reason.
 pub(crate) fn described(member: &Member) -> String {
-    let why = member.message.as_deref().unwrap_or_default();
-    let colon = if why.is_empty() { "" } else { ": " };
-    format!("{} ({}{colon}{why})", member.name, member.state.as_str())
+    let reason = member.message.as_deref().unwrap_or_default();
+    let colon = if reason.is_empty() { "" } else { ": " };
+    format!("{} ({}{colon}{reason})", member.name, member.state.as_str())
 }
 
 /// Derives the state of each validator from the observations.
@@ -234,14 +245,16 @@ pub fn evaluate(
     roster: &Roster,
     observations: &BTreeMap<NodeId, MemberObservation>,
 ) -> Participation {
-    let none = MemberObservation::default();
-    let seen = |id: NodeId| observations.get(&id).unwrap_or(&none);
+    let unobserved = MemberObservation::default();
+    let observation_of = |id: NodeId| observations.get(&id).unwrap_or(&unobserved);
     let chain = roster.chain.to_string();
     let quorum = roster.quorum;
+
+    // Only validators of this chain are witnesses for the others.
     let reports: BTreeMap<NodeId, &SelfReport> = roster
         .validators
         .iter()
-        .filter_map(|validator| match &seen(validator.id).response {
+        .filter_map(|validator| match &observation_of(validator.id).response {
             Some(PollResponse::Report(report))
                 if report.role == Role::Validator
                     && report.chain.as_deref() == Some(chain.as_str()) =>
@@ -253,34 +266,40 @@ pub fn evaluate(
         .collect();
     let agreement = agree::agree(&reports, quorum.w);
     let evaluator = Evaluator { roster, chain: &chain, reports: &reports, agreement: &agreement };
+
     let members = roster.validators.iter().map(|validator| {
-        let observation = seen(validator.id);
+        let observation = observation_of(validator.id);
         let report = match &observation.response {
             Some(PollResponse::Report(report)) => Some(report.as_ref().clone()),
             _ => None,
         };
+
         let terminating = observation.pod.as_ref().is_some_and(|pod| pod.terminating);
         let (state, message) = match (&report, &observation.response) {
             _ if validator.ordinal.is_none() => evaluator.other_owners_member(validator),
-            // It may answer until its process ends, but nobody may count on it any more.
+            // It may respond until its process ends, but nobody may count on it any more.
             (Some(_), _) if terminating => state_without_report(observation.pod.as_ref(), None),
             (Some(report), _) => evaluator.state(validator, report),
-            (None, Some(PollResponse::Refused(why))) => (MemberState::Foreign, Some(why.clone())),
+            (None, Some(PollResponse::Refused(reason))) => {
+                (MemberState::Foreign, Some(reason.clone()))
+            }
             (None, response) => {
-                let (state, why) =
+                let (state, reason) =
                     state_without_report(observation.pod.as_ref(), response.as_ref());
                 let is_evidence = observation.was_dissenting && !planted!(DissentForgotten);
                 if is_evidence && !state.cannot_vote() {
-                    still_dissenting(&why.unwrap_or_default())
+                    still_dissenting(&reason.unwrap_or_default())
                 } else {
-                    (state, why)
+                    (state, reason)
                 }
             }
         };
-        let told = agree::suspects(&reports, quorum, &validator.name)
+
+        let suspected = agree::suspects(&reports, quorum, &validator.name)
             .filter(|_| agreement.divided_at.is_none());
         // A node that is still opening its store reports no history.
         let running = report.as_ref().filter(|report| report.role != Role::Waiting);
+
         Member {
             id: validator.id,
             ordinal: validator.ordinal,
@@ -289,15 +308,16 @@ pub fn evaluate(
             state,
             message,
             version: report.as_ref().map(|report| report.version.clone()),
-            suspected: told.unwrap_or(observation.was_suspected),
-            is_connected: evaluator.hearing(validator).0 >= evaluator.needed()
-                || report.as_ref().is_some_and(|report| evaluator.hears_others(report)),
+            suspected: suspected.unwrap_or(observation.was_suspected),
+            is_connected: evaluator.count_connections(validator).0 >= evaluator.needed()
+                || report.as_ref().is_some_and(|report| evaluator.reaches_other_owner(report)),
             history: running.map_or(observation.last_history, |report| report.history),
             report,
             pod: observation.pod.clone(),
             absent_since_ms: observation.absent_since_ms,
         }
     });
+
     Participation {
         members: members.collect(),
         agreement: agreement.clone(),
@@ -306,23 +326,24 @@ pub fn evaluate(
     }
 }
 
-/// A member that contradicted the others and does not answer now: it stays evidence.
-fn still_dissenting(why: &str) -> (MemberState, Option<String>) {
+/// Returns the state of a member that contradicted the others and does not respond now. It stays
+/// dissenting, so that it is kept as evidence.
+fn still_dissenting(reason: &str) -> (MemberState, Option<String>) {
     let message = format!(
         "its chain hash was not the one that the others report, and now it does not respond \
-        ({why}); keep its volume as evidence"
+        ({reason}); keep its volume as evidence"
     );
     (MemberState::Dissenting, Some(message))
 }
 
-/// Whether a node is connected to a member in both directions and heard it a moment ago.
-fn is_fresh(heard: &PeerConnection) -> bool {
-    heard.connected && heard.last_seen_ms.is_some_and(|ago| ago <= CONNECTED_WITHIN_MS)
+/// Returns true if a connection is up in both directions, and carried a message a moment ago.
+fn is_fresh(peer: &PeerConnection) -> bool {
+    peer.connected && peer.last_seen_ms.is_some_and(|ago| ago <= CONNECTED_WITHIN_MS)
 }
 
-/// Whether a node hears the member of this name.
+/// Returns true if a node reports a live connection to the member of this name.
 pub(crate) fn is_connected_to(report: &SelfReport, name: &str) -> bool {
-    report.peers.iter().any(|heard| heard.name == name && is_fresh(heard))
+    report.peers.iter().any(|peer| peer.name == name && is_fresh(peer))
 }
 
 /// Compares the reports of one poll with each other.
@@ -334,57 +355,62 @@ struct Evaluator<'a> {
 }
 
 impl Evaluator<'_> {
-    /// How many others have to hear a member: `w`, of which one is honest.
+    /// Returns how many others have to report a connection to a member: `w`, of which one is
+    /// honest.
     fn needed(&self) -> usize {
         self.roster.quorum.w.min(self.roster.quorum.n.saturating_sub(1))
     }
 
-    /// How many others hear the member, and how many say that they do not.
-    fn hearing(&self, of: &Validator) -> (usize, usize) {
-        let others = self.reports.iter().filter(|(id, _)| **id != of.id);
+    /// Returns how many others report a connection to the member, and how many report none.
+    fn count_connections(&self, validator: &Validator) -> (usize, usize) {
+        let others = self.reports.iter().filter(|(id, _)| **id != validator.id);
         others.fold((0, 0), |(yes, no), (_, report)| {
-            if is_connected_to(report, &of.name) { (yes + 1, no) } else { (yes, no + 1) }
+            if is_connected_to(report, &validator.name) { (yes + 1, no) } else { (yes, no + 1) }
         })
     }
 
-    /// Whether the node is connected to a member of another owner. We cannot ask that member, so we
-    /// believe our own node.
-    fn hears_others(&self, report: &SelfReport) -> bool {
-        let mut others = self.roster.validators.iter().filter(|one| one.ordinal.is_none());
+    /// Returns true if the node is connected to a member of another owner. That member cannot be
+    /// polled, so our own node is believed.
+    fn reaches_other_owner(&self, report: &SelfReport) -> bool {
+        let mut others =
+            self.roster.validators.iter().filter(|validator| validator.ordinal.is_none());
         others.any(|other| is_connected_to(report, &other.name))
     }
 
-    /// Judges a member of another owner by what our nodes hear from it.
-    fn other_owners_member(&self, of: &Validator) -> (MemberState, Option<String>) {
-        let heard = self.reports.values().flat_map(|report| &report.peers);
-        let heard = heard.filter(|heard| heard.name == of.name && is_fresh(heard));
+    /// Derives the state of another owner's member from our nodes' connections to it.
+    fn other_owners_member(&self, validator: &Validator) -> (MemberState, Option<String>) {
+        let connections = self.reports.values().flat_map(|report| &report.peers);
+        let live = connections.filter(|peer| peer.name == validator.name && is_fresh(peer));
         let head = self.agreement.head.as_ref().map_or(0, |head| head.sequence);
-        match heard.map(|heard| heard.sequence).max() {
+
+        match live.map(|peer| peer.sequence).max() {
             None => {
                 let message = "it runs elsewhere, and no local node is connected to it";
                 (MemberState::Unreachable, Some(message.to_string()))
             }
-            Some(at) if at.saturating_add(MAX_SKEW) < head => {
-                let message = format!("this remote validator lags at sequence {at}");
+            Some(sequence) if sequence.saturating_add(MAX_SKEW) < head => {
+                let message = format!("this remote validator lags at sequence {sequence}");
                 (MemberState::CatchingUp, Some(message))
             }
             Some(_) => (MemberState::Participating, None),
         }
     }
 
-    /// How far a validator is behind the sequences that it hears of. What counts is a weak quorum
-    /// of all members, of whatever owner, so that one liar makes no validator seem behind.
+    /// Returns how far a validator is behind the sequences that its peers report to it. It takes a
+    /// weak quorum of all members, of whatever owner, so that one liar makes no validator seem
+    /// behind.
     fn lag(&self, report: &SelfReport) -> u64 {
-        let heard = report.peers.iter().map(|heard| heard.sequence);
+        let sequences = report.peers.iter().map(|peer| peer.sequence);
         let Quorum { n, q, .. } = self.roster.quorum;
         let weak = (2 * q).saturating_sub(n).min(n.saturating_sub(1));
-        believed(heard, weak).unwrap_or_default().saturating_sub(report.sequence)
+        believed(sequences, weak).unwrap_or_default().saturating_sub(report.sequence)
     }
 
-    fn state(&self, of: &Validator, report: &SelfReport) -> (MemberState, Option<String>) {
-        let says = || Some(report.waits_for.clone()).filter(|text| !text.is_empty());
+    /// Derives the state of one of our validators that gave a report.
+    fn state(&self, validator: &Validator, report: &SelfReport) -> (MemberState, Option<String>) {
+        let wait_message = || Some(report.waits_for.clone()).filter(|text| !text.is_empty());
         let chain = report.chain.as_deref();
-        if self.agreement.dissenters.contains(&of.id) {
+        if self.agreement.dissenters.contains(&validator.id) {
             let message = format!(
                 "its chain hash at sequence {} or before is not the one that {} others report; \
                 keep its volume as evidence",
@@ -392,43 +418,52 @@ impl Evaluator<'_> {
             );
             return (MemberState::Dissenting, Some(message));
         }
+
         if let Some(held) = chain.filter(|held| *held != self.chain) {
             let message = format!("its volume holds chain {held}, not {}", self.chain);
             return (MemberState::Foreign, Some(message));
         }
+
         match report.role {
-            Role::Waiting => return (MemberState::Waiting, says()),
-            Role::Learner => return (MemberState::Learner, says()),
-            Role::Checking => return (MemberState::Checking, says()),
-            Role::Stale => return (MemberState::Stale, says()),
+            Role::Waiting => return (MemberState::Waiting, wait_message()),
+            Role::Learner => return (MemberState::Learner, wait_message()),
+            Role::Checking => return (MemberState::Checking, wait_message()),
+            Role::Stale => return (MemberState::Stale, wait_message()),
             Role::Validator => {}
         }
+
         let head = self.agreement.head.as_ref().map_or(0, |head| head.sequence);
         if self.lag(report) > MAX_LAG || report.sequence.saturating_add(MAX_SKEW) < head {
-            return (MemberState::CatchingUp, says());
+            return (MemberState::CatchingUp, wait_message());
         }
-        let (heard, deaf) = self.hearing(of);
+
+        let (connected, disconnected) = self.count_connections(validator);
         let others = self.roster.quorum.n.saturating_sub(1);
-        // Members that do not answer us may hear it: only what the answers prove counts.
-        if others.saturating_sub(deaf) < self.needed() && !planted!(IsolatedCounts) {
+        // Members that do not respond to us may be connected to it, so only explicit reports of no
+        // connection count against it.
+        if others.saturating_sub(disconnected) < self.needed() && !planted!(IsolatedCounts) {
             let message = format!(
-                "{heard} of {others} other validators are connected to it, {} are needed; is its \
-                network cut off from its peers?",
+                "{connected} of {others} other validators are connected to it, {} are needed; is \
+                its network cut off from its peers?",
                 self.needed()
             );
             return (MemberState::Isolated, Some(message));
         }
-        let others = self.reports.iter().filter(|(id, _)| **id != of.id);
+
+        let others = self.reports.iter().filter(|(id, _)| **id != validator.id);
         let quorum_elsewhere =
             others.filter(|(_, report)| report.has_caught_up()).count() >= self.roster.quorum.w;
         if !report.has_caught_up() && quorum_elsewhere && !planted!(UnreadyCounts) {
-            return (MemberState::Isolated, says());
+            return (MemberState::Isolated, wait_message());
         }
-        (MemberState::Participating, says().filter(|_| !report.ready))
+
+        (MemberState::Participating, wait_message().filter(|_| !report.ready))
     }
 }
 
-/// A pod without a report: does it run, and we do not reach it, or does it not?
+/// Derives the state of a member that gave no report, from its pod and from how the poll failed.
+///
+/// What matters is whether its process surely does not run, or may run out of our reach.
 #[must_use]
 pub fn state_without_report(
     pod: Option<&PodFacts>,
@@ -436,9 +471,12 @@ pub fn state_without_report(
 ) -> (MemberState, Option<String>) {
     let no_address = || Some("it has no address yet".to_string());
     let silence = match response {
-        Some(PollResponse::Silent(why) | PollResponse::NotServing(why)) => Some(why.clone()),
+        Some(PollResponse::Silent(reason) | PollResponse::NotServing(reason)) => {
+            Some(reason.clone())
+        }
         _ => None,
     };
+
     match (pod, response) {
         (None, _) => (MemberState::Down, Some("its pod does not exist yet".to_string())),
         (Some(pod), _) if pod.terminating => {

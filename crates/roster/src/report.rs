@@ -1,13 +1,17 @@
-//! What one node reports about itself, and what Kubernetes reports about its pod.
+//! The input of this crate: what one node reports about itself in a poll, and what Kubernetes
+//! reports about its pod. A node may lie, so nothing in its report is verified yet.
+//!
+//! A sequence is a record's position in the chain, and its chain hash covers all records up to it.
+//! An epoch is a period with fixed validators, and a view is a period in it with one leader.
 
-/// A node's part in the chain, in its own words.
+/// A node's role in the chain, as the node itself reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It has no genesis yet.
+    /// It does not have the genesis, which starts the chain, yet.
     Waiting,
     /// It follows the chain without a vote.
     Learner,
-    /// It asks the others what it signed before it was started again, and does not vote yet.
+    /// It has restarted, and asks the others what it signed before. It does not vote yet.
     Checking,
     /// It votes.
     Validator,
@@ -15,16 +19,16 @@ pub enum Role {
     Stale,
 }
 
-/// What a node reports about itself, from the holder of its key.
+/// What a node reports about itself. Only the sender is verified: it holds the node's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfReport {
-    /// Its part in the chain.
+    /// The node's role in the chain.
     pub role: Role,
-    /// The chain that it is on, 64 hexadecimal digits.
+    /// The id of the node's chain, as 64 hexadecimal digits.
     pub chain: Option<String>,
-    /// Its epoch.
+    /// The node's current epoch.
     pub epoch: u64,
-    /// Its view.
+    /// The node's current view.
     pub view: u64,
     /// The name of that view's leader.
     pub leader: Option<String>,
@@ -34,33 +38,34 @@ pub struct SelfReport {
     pub chain_hash: String,
     /// Sequences and chain hashes of its newest records.
     pub recent: Vec<(u64, String)>,
-    /// The names of the members against whom evidence counted.
+    /// The names of the members against whom the chain holds proof of a protocol violation.
     pub suspected: Vec<String>,
-    /// Its connections to the other members.
+    /// The node's connections to the other members.
     pub peers: Vec<PeerConnection>,
-    /// Whether it would be ready, but takes no payloads because little disk space is left.
+    /// Whether the node would be ready, but accepts no payloads because little disk space is left.
     pub storage_low: bool,
     /// The older records that it holds.
     pub history: History,
-    /// Whether it is a validator that hears a quorum and has caught up, and takes payloads.
+    /// Whether the node is a validator that is connected to a quorum, has caught up and accepts
+    /// payloads.
     pub ready: bool,
-    /// The reason why it waits.
+    /// Why the node waits, or empty.
     pub waits_for: String,
-    /// Its version.
+    /// The release that the node runs.
     pub version: String,
 }
 
 impl SelfReport {
-    /// Whether it is a validator that hears a quorum and has caught up.
+    /// Returns true if the node is a validator that is connected to a quorum and has caught up.
     pub(crate) const fn has_caught_up(&self) -> bool {
         self.ready || self.storage_low
     }
 }
 
-/// The older records that a node holds.
+/// Which older records a node holds. A node that joins copies them from its peers in a backfill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Its oldest record, if that is known.
+    /// The sequence of the node's oldest record, if that is known.
     pub first: Option<u64>,
     /// The share of older records that it has copied, while it backfills.
     pub backfill_percent: Option<u8>,
@@ -71,68 +76,68 @@ pub struct History {
 /// A node's connection to another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerConnection {
-    /// Its name.
+    /// The other member's name.
     pub name: String,
     /// Whether there are connections in both directions.
     pub connected: bool,
-    /// The newest sequence that it reported.
+    /// The newest sequence that the other member reported.
     pub sequence: u64,
-    /// Milliseconds since it was last heard.
+    /// Milliseconds since the last message from the other member.
     pub last_seen_ms: Option<u64>,
 }
 
 /// What Kubernetes reports about a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodFacts {
-    /// Whether its container runs.
+    /// Whether the node's container runs.
     pub running: bool,
-    /// Whether the kubelet says that it is ready.
+    /// Whether the kubelet reports the pod as ready.
     pub ready: bool,
-    /// Whether it is being deleted.
+    /// Whether the pod is being deleted.
     pub terminating: bool,
-    /// When it should be gone, if it is being deleted, in Unix milliseconds.
+    /// When a terminating pod should be gone, in Unix milliseconds.
     pub deletion_deadline_ms: Option<u64>,
-    /// Its fault, as Kubernetes tells it.
+    /// Why the pod does not run, according to Kubernetes.
     pub failure: Option<String>,
-    /// Whether it was made from the newest template.
+    /// Whether the pod was created from the newest template.
     pub newest: bool,
-    /// When it was made, in Unix milliseconds.
+    /// When the pod was created, in Unix milliseconds.
     pub created_ms: Option<u64>,
-    /// When the first template since the last one that proved itself was made, at the latest, in Unix
-    /// milliseconds.
+    /// When the run of unproven pod templates began at the latest, in Unix milliseconds. A template
+    /// is proven once a member has participated with it for a while.
     pub template_ms: Option<u64>,
-    /// Since when it is ready, in Unix milliseconds.
+    /// Since when the pod is ready, in Unix milliseconds.
     pub ready_since_ms: Option<u64>,
-    /// How often its container was started again.
+    /// How often the node's container was restarted.
     pub restarts: u32,
 }
 
-/// The result of a question to a node.
+/// The result of polling one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PollResponse {
-    /// Its report.
+    /// The node responded with its report.
     Report(Box<SelfReport>),
-    /// Its pod refused the connection: no process serves there, and one that does not serve does
-    /// not vote, because a node opens its ports before it speaks to its peers.
+    /// The pod refused the connection. No process serves there, and so none votes, because a node
+    /// opens its ports before it talks to its peers.
     NotServing(String),
-    /// No answer in time; the sentence says what happened.
+    /// There was no response in time, for the given reason.
     Silent(String),
-    /// An answer that proves that it is not the validator; the sentence says how.
+    /// The response proves that the node is not the validator, for the given reason.
     Refused(String),
 }
 
-/// All that is seen of a member.
+/// All that one poll has observed of a member, and what is remembered from the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberObservation {
-    /// Its pod.
+    /// The member's pod, if it exists.
     pub pod: Option<PodFacts>,
-    /// Its answer, if it was asked.
+    /// The member's response, if it was polled.
     pub response: Option<PollResponse>,
     /// Since when it surely casts no vote, as the previous poll knew, in Unix milliseconds.
     pub absent_since_ms: Option<u64>,
-    /// Whether proof of violations of it was agreed on before.
+    /// Whether the nodes agreed before that the member broke the protocol.
     pub was_suspected: bool,
-    /// Whether it contradicted the others when it answered last.
+    /// Whether the member contradicted the others when it last responded.
     pub was_dissenting: bool,
     /// The history that it reported last.
     pub last_history: History,

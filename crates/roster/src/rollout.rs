@@ -1,4 +1,6 @@
-//! Which member is taken away next, so that its pod is made anew from the newest template.
+//! Picks the member (a validator of the chain) whose pod is replaced next in a rolling update.
+//!
+//! This module only orders the candidates. Whether one may go is decided by [`Budget::allows`].
 
 use crate::{
     budget::{Allowance, Budget, Denial},
@@ -7,42 +9,46 @@ use crate::{
 };
 use cretoai_types::NodeId;
 
-/// The next of `outdated` to replace: one that is free first, then a suspected one, the leader
-/// last, so that it changes once.
+/// Returns the next of `outdated` to replace, or `None` if none of them has a pod to remove.
+///
+/// Members that cast no vote go first, then those suspected of breaking the protocol. The leader
+/// goes last, so that the leadership changes only once.
 ///
 /// # Errors
-/// Why none may go now.
+/// If none may go now: the denial of the first candidate.
 pub fn next(
     budget: &Budget<'_>,
     outdated: &[NodeId],
 ) -> Result<Option<(NodeId, Allowance)>, Denial> {
     let term = budget.participation.agreement.term.as_ref();
     let leader = term.and_then(|term| term.leader.as_deref());
+
     let mut candidates: Vec<&Member> = outdated
         .iter()
         .filter_map(|id| budget.participation.member(*id))
-        .filter(|member| stays(member))
+        .filter(|member| has_live_pod(member))
         .collect();
     candidates.sort_by_key(|member| {
         let leads = leader == Some(member.name.as_str());
         (rank(member), leads, std::cmp::Reverse(member.id))
     });
-    let mut denial = None;
+
+    let mut first_denial = None;
     for member in candidates {
         match budget.allows(member.id) {
             Ok(allowance) => return Ok(Some((member.id, allowance))),
-            Err(why) => denial = denial.or(Some(why)),
+            Err(reason) => first_denial = first_denial.or(Some(reason)),
         }
     }
-    denial.map_or(Ok(None), Err)
+    first_denial.map_or(Ok(None), Err)
 }
 
-/// Whether its pod is there and nobody ends it yet.
-fn stays(member: &Member) -> bool {
+/// Returns true if the member's pod exists and is not terminating.
+fn has_live_pod(member: &Member) -> bool {
     member.pod.as_ref().is_some_and(|pod| !pod.terminating)
 }
 
-/// Free ones first, those that may not be touched last.
+/// Returns a member's priority, lowest first. Members that are kept as evidence come last.
 fn rank(member: &Member) -> u8 {
     match member.state {
         MemberState::Foreign | MemberState::Dissenting => 3,

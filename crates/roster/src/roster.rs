@@ -1,28 +1,29 @@
-//! The members of an epoch, and the pod of each.
+//! The validators of an epoch (a period in which they are fixed), and the pod of each.
 //!
-//! A node id is given once and never again, while a pod's ordinal is a place: after a validator was
-//! replaced, the same place holds another id. So the two are never taken for each other.
+//! A node id is assigned once and never reused, while a pod's ordinal is: after a validator was
+//! replaced, the same ordinal can have another id. So the two are never used for each other.
 //!
-//! In a chain of several owners only the members of one owner have pods here.
+//! In a chain of several owners, only the members of one owner have pods here.
 
 use cretoai_types::{Hash, NodeId, PublicKey, Quorum, Validators};
 
 /// A validator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Validator {
-    /// Its id on the chain.
+    /// The validator's id on the chain.
     pub id: NodeId,
-    /// Its name, which is that of its pod.
+    /// The validator's name, which is that of its pod.
     pub name: String,
-    /// Its key.
+    /// The validator's public key.
     pub key: PublicKey,
     /// The ordinal of its pod, if it has one.
     pub ordinal: Option<usize>,
 }
 
-/// How many of our pods have to say the same so that it is believed: a weak quorum, of which one is
-/// honest. Where the pods alone are no quorum, fewer of them may answer while the chain decides, so
-/// each one is believed.
+/// Returns how many of our pods have to report a fact for it to be believed.
+///
+/// That is a weak quorum, of which one is honest. But if our pods alone are no quorum, the chain
+/// can make progress while fewer than that respond, so each one is believed.
 #[must_use]
 pub fn needed(validators: &Validators, is_pod: impl Fn(&str) -> bool) -> usize {
     let Quorum { q, w, .. } = validators.quorum();
@@ -33,9 +34,9 @@ pub fn needed(validators: &Validators, is_pod: impl Fn(&str) -> bool) -> usize {
 /// The members of an epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
-    /// The chain.
+    /// The chain's id.
     pub chain: Hash,
-    /// In the order of their ids.
+    /// The validators, in the order of their ids.
     pub validators: Vec<Validator>,
     /// The sizes of the chain's quorums. `w` is what [`needed`] says.
     pub quorum: Quorum,
@@ -44,7 +45,7 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// The members of an epoch. `ordinal` maps a validator's name to the ordinal of its pod.
+    /// Builds the roster of an epoch. `ordinal` maps a validator's name to the ordinal of its pod.
     #[must_use]
     pub fn of_epoch(
         chain: Hash,
@@ -57,12 +58,13 @@ impl Roster {
             key: member.key.clone(),
             ordinal: ordinal(&member.name),
         });
+
         let w = needed(validators, |name| ordinal(name).is_some());
         let quorum = Quorum { w, ..validators.quorum() };
         Self { chain, validators: members.collect(), quorum, protocol: validators.protocol }
     }
 
-    /// The validator whose pod has this ordinal.
+    /// Returns the validator whose pod has this ordinal.
     #[must_use]
     pub fn at(&self, ordinal: usize) -> Option<&Validator> {
         self.validators.iter().find(|validator| validator.ordinal == Some(ordinal))

@@ -1,18 +1,20 @@
-//! What the CretoBackups of a cluster say about its backups.
+//! Helpers that read CretoBackup resources, for the plan and the status of a cluster.
+//!
+//! The constants are the values of a CretoBackup's `status.phase`.
 
 use cretoai_crds::{Backup, CretoBackup, HOLD_ANNOTATION, LastBackup};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::ResourceExt;
 
-/// It waits for its turn, or for a node.
+/// The backup waits for its turn, or for a node.
 pub const PENDING: &str = "Pending";
 /// A Job reads the chain and uploads it.
 pub const RUNNING: &str = "Running";
 /// A Job downloads the backup and replays it.
 pub const VERIFYING: &str = "Verifying";
-/// It is verified.
+/// The backup is verified.
 pub const COMPLETED: &str = "Completed";
-/// There will be no backup.
+/// The backup has failed for good.
 pub const FAILED: &str = "Failed";
 
 pub(crate) fn created_at(backup: &CretoBackup) -> Option<Timestamp> {
@@ -23,14 +25,14 @@ pub(crate) fn phase(backup: &CretoBackup) -> &str {
     backup.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
-/// Whether a backup is of another chain than `chain_id`. The CretoBackups of a deleted cluster
-/// stay, and the next one of the same name may have a new chain.
+/// Returns true if a backup is of another chain than `chain_id`. The CretoBackups of a deleted
+/// cluster stay, and the next cluster of the same name may have a new chain.
 pub(crate) fn is_foreign(backup: &CretoBackup, chain_id: Option<&str>) -> bool {
-    let of = backup.status.as_ref().and_then(|status| status.chain_id.as_deref());
-    of.is_some() && of != chain_id
+    let backup_chain = backup.status.as_ref().and_then(|status| status.chain_id.as_deref());
+    backup_chain.is_some() && backup_chain != chain_id
 }
 
-/// The backup as the cluster's status names it, if it is verified.
+/// Returns the backup's summary for the cluster's status, if it is verified.
 fn verified(backup: &CretoBackup) -> Option<LastBackup> {
     let status = backup.status.as_ref().filter(|status| status.verified_at.is_some())?;
     Some(LastBackup {
@@ -41,26 +43,29 @@ fn verified(backup: &CretoBackup) -> Option<LastBackup> {
     })
 }
 
-/// The newest verified backup of the chain in the present destination.
+/// Returns the newest verified backup of this chain in the destination that the spec names now.
 #[must_use]
 pub fn newest_verified(
     spec: Option<&Backup>,
     chain_id: Option<&str>,
     backups: &[CretoBackup],
 ) -> Option<LastBackup> {
-    let is_here = |backup: &CretoBackup| {
-        spec.zip(backup.status.as_ref()).is_none_or(|(spec, it)| it.is_in(&spec.destination))
+    let is_in_destination = |backup: &CretoBackup| {
+        spec.zip(backup.status.as_ref())
+            .is_none_or(|(spec, status)| status.is_in(&spec.destination))
     };
-    let ours = backups.iter().filter(|backup| !is_foreign(backup, chain_id) && is_here(backup));
+    let ours =
+        backups.iter().filter(|backup| !is_foreign(backup, chain_id) && is_in_destination(backup));
     ours.filter_map(verified).max_by_key(|backup| backup.time.0)
 }
 
-/// Any value but "false" holds: a typo must not delete a backup.
+/// Returns true if the hold annotation protects a backup from deletion. Any value but "false"
+/// holds, because a typo must not delete a backup.
 pub(crate) fn is_held(backup: &CretoBackup) -> bool {
     backup.annotations().get(HOLD_ANNOTATION).is_some_and(|value| value != "false")
 }
 
-/// Whether a backup has yet to complete or fail. One that is being deleted never will.
+/// Returns true if a backup has yet to complete or fail. One that is being deleted never will.
 pub(crate) fn is_unfinished(backup: &CretoBackup) -> bool {
     backup.metadata.deletion_timestamp.is_none() && ![COMPLETED, FAILED].contains(&phase(backup))
 }

@@ -1,4 +1,4 @@
-//! The common needs of all passes, and their common end.
+//! The context that the controllers pass to every reconcile, and the errors that end a reconcile.
 
 use crate::{
     clock::Clock,
@@ -16,46 +16,46 @@ use kube::{
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::sync::Semaphore;
 
-/// How long one pass may take.
+/// How long one reconcile may take.
 pub const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The API server's words when an applied object has a field that its definition lacks. Their code
-/// is that of a fault of the server.
+/// The API server's message when an applied object has a field that its CRD lacks. The message is
+/// matched because the status code is that of a generic server error.
 const UNKNOWN_FIELD: &str = "field not declared in schema";
 /// The number of concurrent full reconciles. Each spends most of its time waiting.
 pub(crate) const WORKERS: u32 = 32;
 
-/// The common needs of all passes.
+/// The clients, settings and in-memory state that all reconciles share.
 pub struct Context {
-    /// The API server.
+    /// The client of the API server.
     pub client: Client,
     /// The operator's own settings.
     pub settings: Settings,
-    /// The way to the nodes.
+    /// Opens connections to the nodes.
     pub connector: Arc<dyn Connector>,
     /// The wall clock.
     pub clock: Clock,
     /// The operator's identity in Events.
     pub reporter: Reporter,
-    /// Events about objects, counted.
+    /// Publishes Events, and counts repeated ones.
     pub(crate) recorder: Recorder,
-    /// Metrics.
+    /// The operator's metrics.
     pub metrics: Metrics,
-    /// The state that the probes ask for.
+    /// The state that the operator's probes report.
     pub health: Health,
     /// The last checks of the components of each cluster.
     pub(crate) checks: Checks,
-    /// Memories that pace writes and retries.
+    /// The in-memory state of each cluster, which paces writes and retries.
     pub(crate) states: ClusterStates,
     /// The number of watch events of each cluster.
     pub(crate) changes: ChangeCounters,
     /// Limits the concurrent full reconciles of CretoClusters, in the order of their arrival.
     pub(crate) workers: Semaphore,
-    /// How long one pass over a CretoCluster may take.
+    /// How long one reconcile of a CretoCluster may take.
     pub(crate) reconcile_timeout: Duration,
 }
 
 impl Context {
-    /// A context for `client`.
+    /// Creates a context with the system clock and no in-memory state.
     #[must_use]
     pub fn new(
         client: Client,
@@ -84,10 +84,10 @@ impl Context {
     }
 }
 
-/// Why a pass failed as a whole.
+/// Why a reconcile failed as a whole.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
-    /// The API server did not answer, or said no.
+    /// A request to the API server failed.
     #[error("API server error: {0}")]
     Api(#[from] kube::Error),
     /// The status has a field that the API server does not know.
@@ -96,33 +96,35 @@ pub enum ReconcileError {
          ({0}); upgrade them: `helm upgrade creto-crds` with the chart of the operator's release"
     )]
     OldDefinitions(String),
-    /// It did not come to an end.
+    /// The reconcile exceeded [`RECONCILE_TIMEOUT`].
     #[error("reconcile timed out after {} s", RECONCILE_TIMEOUT.as_secs())]
     Timeout,
-    /// It panicked.
+    /// The reconcile panicked.
     #[error("reconcile panicked; see the log above and report it")]
     Panicked,
 }
 
 impl ReconcileError {
-    /// Why the API server did not take a status.
+    /// Classifies the error of a status write, to recognize outdated CRDs.
     pub(crate) fn of_status(error: kube::Error) -> Self {
         match error {
-            kube::Error::Api(refusal) if refusal.message.contains(UNKNOWN_FIELD) => {
-                Self::OldDefinitions(refusal.message)
+            kube::Error::Api(status) if status.message.contains(UNKNOWN_FIELD) => {
+                Self::OldDefinitions(status.message)
             }
             error => error.into(),
         }
     }
 }
 
-/// Runs a pass. A panic in it ends that pass alone. The library would end the whole process, and an
-/// object that no pass survives would keep the operator from all others.
+/// Runs a reconcile, and turns a panic into an error.
+///
+/// Otherwise a panic would end the whole process, and one object that always causes it would keep
+/// the operator from reconciling all others.
 ///
 /// # Errors
-/// Those of the pass, and [`ReconcileError::Panicked`].
+/// Those of the reconcile, and [`ReconcileError::Panicked`].
 pub(crate) async fn catch_panic<T>(
-    pass: impl Future<Output = Result<T, ReconcileError>>,
+    reconcile: impl Future<Output = Result<T, ReconcileError>>,
 ) -> Result<T, ReconcileError> {
-    AssertUnwindSafe(pass).catch_unwind().await.unwrap_or(Err(ReconcileError::Panicked))
+    AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or(Err(ReconcileError::Panicked))
 }

@@ -1,4 +1,7 @@
-//! The destinations that hold a cluster's records: `status.archive.destinations`.
+//! Tracks the buckets that hold a cluster's archived records, in `status.archive.destinations`.
+//!
+//! The archiver continuously copies the ledger to the destination in the spec. When that changes,
+//! the earlier destinations still hold history. Both the plan and the status use these functions.
 //!
 //! The archiver receives the history of one earlier destination at a time. Invariant: a destination
 //! leaves the list only once an archiver reports its history as copied, or the spec abandons it.
@@ -6,13 +9,14 @@
 use crate::spec::Cluster;
 use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
 
-fn is_at(destination: &Destination, place: &str) -> bool {
-    destination.location().trim_end_matches('/') == place.trim_end_matches('/')
+fn is_at(destination: &Destination, location: &str) -> bool {
+    destination.location().trim_end_matches('/') == location.trim_end_matches('/')
 }
 
+/// Returns true if `destination` is neither the current one nor abandoned.
 fn is_earlier(destination: &Destination, backup: &Backup) -> bool {
     !is_at(destination, &backup.destination.location())
-        && !backup.abandoned_destinations.iter().any(|place| is_at(destination, place))
+        && !backup.abandoned_destinations.iter().any(|location| is_at(destination, location))
 }
 
 /// Returns the oldest of the `known` destinations whose history is yet to be copied.
@@ -20,7 +24,8 @@ pub(crate) fn source<'a>(known: &'a [Destination], backup: &Backup) -> Option<&'
     known.iter().find(|destination| is_earlier(destination, backup))
 }
 
-/// Whether a person has given up the earlier destinations, so that pruning need not wait for them.
+/// Returns true if the spec abandons the earlier destinations, so that pruning need not wait for
+/// them.
 pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
     let known = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.destinations);
     cluster.spec.backup.as_ref().is_some_and(|backup| {
@@ -28,13 +33,16 @@ pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
     })
 }
 
-/// Whether a destination after the [`source`] may have a longer anchor log. Signing would fork it.
+/// Returns true if another earlier destination follows the [`source`].
+///
+/// It may have a longer anchor log, which signing now would fork. An anchor is a chain hash that a
+/// witness has noted.
 pub(crate) fn has_later_source(known: &[Destination], backup: &Backup) -> bool {
     known.iter().filter(|destination| is_earlier(destination, backup)).count() > 1
 }
 
-/// Returns the list after a check. `is_archived` says that the present destination has records, and
-/// `has_history` that it has received those of [`source`].
+/// Returns the list after a check of the archiver. `is_archived` says that the current destination
+/// has records, and `has_history` that it has received those of [`source`].
 pub(crate) fn updated(
     known: &[Destination],
     backup: &Backup,
@@ -43,8 +51,9 @@ pub(crate) fn updated(
 ) -> Vec<Destination> {
     let earlier = known.iter().filter(|destination| is_earlier(destination, backup));
     let mut list: Vec<_> = earlier.skip(usize::from(has_history)).cloned().collect();
-    let place = backup.destination.location();
-    if is_archived || known.iter().any(|destination| is_at(destination, &place)) {
+
+    let location = backup.destination.location();
+    if is_archived || known.iter().any(|destination| is_at(destination, &location)) {
         list.push(backup.destination.clone());
     }
     list.truncate(MAX_DESTINATIONS);
@@ -91,6 +100,7 @@ mod tests {
             let destinations = updated(&known, &spec, is_archived, has_history);
             let stored = json!(ArchiveStatus { destinations, ..ArchiveStatus::default() });
             known = serde_json::from_value::<ArchiveStatus>(stored).unwrap().destinations;
+
             let status = ArchiveStatus { destinations: known.clone(), ..ArchiveStatus::default() };
             assert_eq!(remembered(status).map(|kept| kept.destinations.len()), Some(count));
             let found = source(&known, &spec).map(|source| source.store().bucket);

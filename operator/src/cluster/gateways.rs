@@ -1,4 +1,8 @@
-//! What the gateway's pods have loaded, and the conditions that follow from it.
+//! Derives status conditions from what the gateway's pods report to have loaded.
+//!
+//! The gateway is the HTTP API in front of the validators. Its pods reload tokens and certificates
+//! from mounted Secrets, with a delay. The observe stage polls them, and the plan and the status
+//! use the result. A change counts as applied only once every pod confirms it.
 
 use super::{Finding, protection::Protection};
 use crate::{spec::Cluster, version};
@@ -16,13 +20,13 @@ const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Diagnostics {
-    /// Whether it refuses writes, because its chain has a successor.
+    /// Whether the gateway refuses writes, because another chain has succeeded this one.
     fenced: bool,
-    /// Why it ignores a part of `spec.api.queries`.
+    /// Why the gateway ignores a part of `spec.api.queries`.
     query_error: Option<String>,
-    /// The topics whose writes it refuses, because clear text would follow a digest.
+    /// The topics whose writes the gateway refuses, because clear text would follow a digest.
     clear_text_topics: Vec<String>,
-    /// Whether it can load a tokens file with `expires_at`.
+    /// Whether the gateway can load a tokens file with `expires_at`.
     supports_expiry: bool,
 }
 
@@ -30,7 +34,7 @@ pub(crate) struct Diagnostics {
 #[derive(Debug, Default)]
 pub(crate) struct Gateways {
     reports: Vec<LoadedConfig>,
-    /// Those of the pods that are not terminating.
+    /// The diagnostics of the pods that are not terminating.
     pub(crate) diagnostics: Vec<Diagnostics>,
     /// The name and the protective rules of each pod that serves clients, or may come to.
     pub(crate) protections: Vec<(String, Protection)>,
@@ -46,7 +50,7 @@ pub(crate) struct Gateways {
 }
 
 impl Gateways {
-    /// No reports yet. `missing` says why there will be none.
+    /// Creates an empty set of reports. `missing` says why there will be none.
     pub(crate) fn new(cluster: &Cluster, missing: Option<String>) -> Self {
         let is_stopped = !cluster.status.bootstrapped || cluster.refuses_clients();
         Self { is_stopped, missing, ..Self::default() }
@@ -62,6 +66,7 @@ impl Gateways {
         let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let is_leaving = pod.metadata.deletion_timestamp.is_some() || lost_nodes.contains(&host);
         let name = pod.name_any();
+
         match report {
             // Every supported release reports its protocol version.
             Ok(Some(report)) if report.protocol.is_some() => self.reports.push(report),
@@ -75,96 +80,106 @@ impl Gateways {
         }
     }
 
+    /// Returns a condition with status Unknown if a report is missing, or if no gateway runs.
     fn unknown(&self) -> Option<Finding> {
-        let none = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
+        let no_pods = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
         let reason = match (self.is_too_old, self.is_stopped) {
             (true, _) => "ImageTooOld",
             (false, true) => "NotRunning",
             (false, false) => "NotReported",
         };
-        Some(("Unknown", reason, self.missing.clone().or(none)?))
+        Some(("Unknown", reason, self.missing.clone().or(no_pods)?))
     }
 
-    /// The condition TokensCurrent. It is present only while it is False.
+    /// Returns the condition TokensCurrent, which is present only while it is False.
     pub(crate) fn retiring_tokens(&self) -> Option<Finding> {
         let clients = self.reports.iter().flat_map(|report| &report.retiring_in_use);
         let clients = Vec::from_iter(clients.map(String::as_str).collect::<BTreeSet<_>>());
-        let why = format!(
+        let message = format!(
             "these clients used a token that is being replaced in the last five minutes, and get \
              401 once its overlap ends: {}; restart them, unless they reload their token",
             clients.join(", ")
         );
-        (!clients.is_empty()).then_some(("False", "RetiringTokenInUse", why))
+        (!clients.is_empty()).then_some(("False", "RetiringTokenInUse", message))
     }
 
-    /// Whether gateways run, and all of them confirm that they refuse writes.
+    /// Returns true if gateways run, and all of them confirm that they refuse writes.
     pub(crate) fn are_fenced(&self) -> bool {
-        self.is_reported() && self.diagnostics.iter().map(|it| it.fenced).min() == Some(true)
+        self.is_reported()
+            && self.diagnostics.iter().map(|gateway| gateway.fenced).min() == Some(true)
     }
 
-    /// The condition QueriesValid, if any gateway reports. It is present only while it is False.
+    /// Returns the condition QueriesValid, which is present only while it is False. The outer
+    /// `None` means that no gateway reports.
     pub(crate) fn queries(&self) -> Option<Option<Finding>> {
-        let error = self.diagnostics.iter().find_map(|it| it.query_error.as_ref());
+        let error = self.diagnostics.iter().find_map(|gateway| gateway.query_error.as_ref());
         let message = |error| format!("the gateway ignores a part of spec.api.queries: {error}");
         let finding = error.map(|error| ("False", "InvalidQuery", message(error)));
         (!self.diagnostics.is_empty()).then_some(finding)
     }
 
-    /// The condition DigestsOnly. It is present only while it is False.
+    /// Returns the condition DigestsOnly, which is present only while it is False.
     pub(crate) fn clear_text(&self) -> Option<Finding> {
         let topics = self.diagnostics.iter().flat_map(|gateway| &gateway.clear_text_topics);
         let topics = Vec::from_iter(topics.map(String::as_str).collect::<BTreeSet<_>>());
-        let why = format!(
+        let message = format!(
             "a gateway without digestOnly refuses writes to these topics, because clear text would \
              follow their digests: {}",
             topics.join(", ")
         );
-        (!topics.is_empty()).then_some(("False", "RuleMissing", why))
+        (!topics.is_empty()).then_some(("False", "RuleMissing", message))
     }
 
-    /// Whether gateways run, and all of them report.
+    /// Returns true if gateways run, and all of them report.
     pub(crate) fn is_reported(&self) -> bool {
         self.unknown().is_none()
     }
 
-    /// Whether a gateway is known to reject a tokens file with `expires_at`.
+    /// Returns true if a gateway is known to reject a tokens file with `expires_at`.
     pub(crate) fn lacks_expiry(&self) -> bool {
         self.diagnostics.iter().any(|gateway| !gateway.supports_expiry)
     }
 
-    /// Whether every gateway has the tokens file with this hash in force.
+    /// Returns true if every gateway has the tokens file with this hash in force.
     pub(crate) fn have_loaded(&self, hash: &String) -> bool {
-        self.unknown().is_none() && self.reports.iter().all(|it| it.tokens.contains(hash))
+        self.unknown().is_none() && self.reports.iter().all(|report| report.tokens.contains(hash))
     }
 
-    /// The condition CredentialsApplied, for the files with these `hashes` from `secrets`.
+    /// Returns the condition CredentialsApplied, for the tokens files with these `hashes`.
+    /// `secrets` names their Secrets in the message.
     pub(crate) fn credentials(&self, secrets: &str, hashes: &[String]) -> Finding {
-        if let Some(error) = self.reports.iter().find_map(|it| it.tokens_error.as_ref()) {
-            let why = format!(
+        if let Some(error) = self.reports.iter().find_map(|report| report.tokens_error.as_ref()) {
+            let message = format!(
                 "the gateway rejects {secrets} and still admits the earlier callers; correct it: \
                  {error}"
             );
-            return ("False", "TokensRejected", why);
+            return ("False", "TokensRejected", message);
         }
+
         if self.reports.iter().any(|report| report.tokens != hashes) {
-            let why = format!("not every gateway has loaded {secrets} yet; that takes two minutes");
-            return ("False", "Propagating", why);
+            let message =
+                format!("not every gateway has loaded {secrets} yet; that takes two minutes");
+            return ("False", "Propagating", message);
         }
+
         if !self.unconfirmed.is_empty() {
-            let why = format!(
+            let message = format!(
                 "{} does not respond, so it may still admit revoked tokens until the pod is gone",
                 self.unconfirmed.join(", ")
             );
-            return ("Unknown", "Unconfirmed", why);
+            return ("Unknown", "Unconfirmed", message);
         }
+
         self.unknown().unwrap_or(("True", "Applied", format!("every gateway has loaded {secrets}")))
     }
 
-    /// The condition CertificateValid.
+    /// Returns the condition CertificateValid, for the served certificate that expires first.
     pub(crate) fn certificate(&self, secret: &str, now: Timestamp) -> Finding {
         let now = now.as_second().unsigned_abs();
         let subject = format!("the certificate in Secret {secret}");
-        let served = self.reports.iter().filter_map(|it| it.certificate).min_by_key(|it| it.1);
+
+        let certificates = self.reports.iter().filter_map(|report| report.certificate);
+        let served = certificates.min_by_key(|(_, until)| *until);
         let Some((from, until)) = served else {
             return self.unknown().unwrap_or((
                 "Unknown",
@@ -172,13 +187,16 @@ impl Gateways {
                 "no gateway serves TLS yet".into(),
             ));
         };
+
         let end = Timestamp::from_second(until.cast_signed()).unwrap_or(Timestamp::MAX);
         if now > until {
             ("False", "CertificateExpired", format!("{subject} expired at {end}; renew it"))
-        } else if let Some(error) = self.reports.iter().find_map(|it| it.certificate_error.as_ref())
+        } else if let Some(error) =
+            self.reports.iter().find_map(|report| report.certificate_error.as_ref())
         {
-            let why = format!("replace {subject}: {error}; the earlier one is served until {end}");
-            ("False", "CertificateRejected", why)
+            let message =
+                format!("replace {subject}: {error}; the earlier one is served until {end}");
+            ("False", "CertificateRejected", message)
         } else if now < from {
             ("False", "CertificateNotYetValid", format!("{subject} is not valid yet; replace it"))
         } else if until - now < EXPIRY_WARNING_SECONDS.min((until - from) / 5) {
@@ -195,20 +213,27 @@ mod tests {
 
     use super::*;
 
-    fn two(report: LoadedConfig) -> Gateways {
+    fn two_gateways(report: LoadedConfig) -> Gateways {
         Gateways { reports: vec![report; 2], ..Gateways::default() }
     }
 
     #[test]
     fn credentials_are_applied_only_once_every_gateway_says_so() {
         let hashes = ["new".to_owned()];
-        let mut gateways = two(LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() });
-        let state = |it: &Gateways| (it.credentials("it", &hashes).1, it.have_loaded(&hashes[0]));
+        let mut gateways =
+            two_gateways(LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() });
+        let state = |gateways: &Gateways| {
+            (gateways.credentials("it", &hashes).1, gateways.have_loaded(&hashes[0]))
+        };
         assert_eq!(state(&gateways), ("Applied", true));
+
         gateways.missing = Some("a third one is silent".into());
         assert_eq!(state(&gateways), ("NotReported", false));
-        (gateways.missing, gateways.reports[1].tokens) = (None, vec!["old".into()]);
+
+        gateways.missing = None;
+        gateways.reports[1].tokens = vec!["old".into()];
         assert_eq!(state(&gateways), ("Propagating", false));
+
         gateways.reports[1].tokens_error = Some("line 3".into());
         assert_eq!(state(&gateways), ("TokensRejected", false));
         assert_eq!(state(&Gateways::default()), ("NotReported", false));
@@ -229,8 +254,9 @@ mod tests {
             (pod(Some("2026-01-01T00:00:00Z")), "host-1", "Unconfirmed", true),
         ] {
             let report = LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() };
-            let mut gateways = two(report);
+            let mut gateways = two_gateways(report);
             gateways.add(&pod, Err(anyhow::anyhow!("timed out")), &[lost]);
+
             let (status, found, _) = gateways.credentials("it", &hashes);
             assert_eq!((status, found), ("Unknown", reason));
             assert_eq!(gateways.have_loaded(&hashes[0]), publishes, "{reason}");
@@ -241,7 +267,7 @@ mod tests {
     fn gateway_that_is_too_old_confirms_no_token() {
         let hashes = ["new".to_owned()];
         let report = LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() };
-        let mut gateways = two(report.clone());
+        let mut gateways = two_gateways(report.clone());
         gateways.add(&Pod::default(), Ok(Some(report)), &[]);
         assert_eq!(gateways.credentials("it", &hashes).1, "ImageTooOld");
         assert!(!gateways.have_loaded(&hashes[0]));
@@ -249,9 +275,9 @@ mod tests {
 
     #[test]
     fn client_with_a_retiring_token_is_named_once() {
-        assert_eq!(two(LoadedConfig::default()).retiring_tokens(), None);
+        assert_eq!(two_gateways(LoadedConfig::default()).retiring_tokens(), None);
         let report = LoadedConfig { retiring_in_use: vec!["shipper".into()], ..Default::default() };
-        let (status, _, message) = two(report).retiring_tokens().unwrap();
+        let (status, _, message) = two_gateways(report).retiring_tokens().unwrap();
         assert!(status == "False" && message.contains(": shipper;"), "{message}");
     }
 
@@ -267,7 +293,11 @@ mod tests {
             let report =
                 LoadedConfig { certificate: Some((0, life * 86_400)), ..LoadedConfig::default() };
             let now = Timestamp::from_second(day * 86_400).unwrap();
-            assert_eq!(two(report).certificate("tls", now).1, reason, "day {day} of {life}");
+            assert_eq!(
+                two_gateways(report).certificate("tls", now).1,
+                reason,
+                "day {day} of {life}"
+            );
         }
     }
 }

@@ -1,4 +1,11 @@
-//! Turns the observations of one reconcile into the input of [`cretoai_roster`].
+//! Derives the state of each validator from the observations of one reconcile.
+//!
+//! [`cretoai_roster`] holds the rules, and knows nothing of Kubernetes. This module converts the
+//! [`ClusterView`] into its input, and adds what Kubernetes says about pods and volumes to the
+//! messages. The plan and the status both use the result.
+//!
+//! The validators are those of the newest proven epoch (a period with fixed validators). Before the
+//! genesis, which starts the chain, they are the pods that the spec asks for.
 
 use crate::{
     clock::unix_ms,
@@ -15,52 +22,61 @@ use cretoai_roster::{
 };
 use cretoai_types::NodeId;
 
-/// A kubelet ends a pod within its time, or a little later.
-const LATE_MS: u64 = 60_000;
+/// How long after its deletion deadline a pod counts as stuck. A kubelet may be a little late.
+const STUCK_AFTER_MS: u64 = 60_000;
 
-/// Derives the state of each validator. Before the bootstrap none participates. A chain keeps
-/// deciding while the operator waits for a person, so this does not depend on what it may do.
+/// Derives the state of each validator. Before the bootstrap, none participates.
+///
+/// A chain keeps running while the operator waits for a person, so the result does not depend on
+/// whether the operator may act.
 #[must_use]
 pub fn evaluate_participation(view: &ClusterView, now_ms: u64) -> Participation {
     let mut participation = match (&view.epoch, &view.genesis) {
         (Some(epoch), _) => of_chain(view, epoch),
-        // Nobody could be asked.
+        // No node could be polled.
         (None, GenesisConfigMap::Present { genesis, .. }) => {
             of_chain(view, &ProvenEpoch::first(&genesis.genesis))
         }
-        _ => unborn(view),
+        _ => before_bootstrap(view),
     };
+
     for member in &mut participation.members {
         let claim = member.ordinal.and_then(|ordinal| view.volumes.get(&ordinal));
-        let mut told: Vec<String> = member.message.take().into_iter().collect();
-        if let (None, Some(why)) = (&member.pod, &view.pods_refused) {
-            told.push(why.clone());
+        let mut messages: Vec<String> = member.message.take().into_iter().collect();
+        if let (None, Some(reason)) = (&member.pod, &view.pods_refused) {
+            messages.push(reason.clone());
         }
+
         let pod = member.ordinal.and_then(|ordinal| view.pods.get(&ordinal));
-        told.extend(pod.and_then(|pod| kept(pod, now_ms)));
+        messages.extend(pod.and_then(|pod| stuck_termination_hint(pod, now_ms)));
         if let Some(claim) = claim.filter(|claim| claim.terminating) {
-            let end = match pod {
+            let consequence = match pod {
                 Some(_) => "will be gone once its pod ends; copy the volume before that",
                 None => "no pod can have it; whoever set its finalizers has to remove them",
             };
-            told.push(format!("its volume claim {} is being deleted, and {end}", claim.name));
+            messages.push(format!(
+                "its volume claim {} is being deleted, and {consequence}",
+                claim.name
+            ));
         }
-        member.message = Some(told.join("; ")).filter(|message| !message.is_empty());
+        member.message = Some(messages.join("; ")).filter(|message| !message.is_empty());
     }
     participation
 }
 
-/// How to go on if a pod that is being deleted stays: a finalizer keeps it, or its host is gone.
-fn kept(pod: &Pod, now_ms: u64) -> Option<String> {
-    if pod.deletion_deadline_ms? >= now_ms.saturating_sub(LATE_MS) {
+/// Explains how to remove a pod that is stuck terminating, because of a finalizer or a lost host.
+fn stuck_termination_hint(pod: &Pod, now_ms: u64) -> Option<String> {
+    if pod.deletion_deadline_ms? >= now_ms.saturating_sub(STUCK_AFTER_MS) {
         return None;
     }
+
     if !pod.finalizers.is_empty() {
         let finalizers = pod.finalizers.join(", ");
         return Some(format!(
             "its finalizers keep it: {finalizers}; whoever set them has to remove them"
         ));
     }
+
     let host = pod.host.as_ref()?;
     Some(format!(
         "its host {host} does not end it: if that host is lost and surely off, `kubectl delete pod \
@@ -72,30 +88,30 @@ fn kept(pod: &Pod, now_ms: u64) -> Option<String> {
 fn of_chain(view: &ClusterView, epoch: &ProvenEpoch) -> Participation {
     let names = &view.cluster.names;
     let roster = Roster::of_epoch(epoch.chain, &epoch.validators, |name| names.ordinal(name));
-    let sightings = roster.validators.iter().filter_map(|validator| {
-        Some((validator.id, sighting(view, validator.ordinal?, &validator.name)))
+    let observations = roster.validators.iter().filter_map(|validator| {
+        Some((validator.id, member_observation(view, validator.ordinal?, &validator.name)))
     });
-    participation::evaluate(&roster, &sightings.collect())
+    participation::evaluate(&roster, &observations.collect())
 }
 
 /// A pod that is to become a validator and is none yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Candidate {
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// How it stands.
+    /// The state of its node.
     pub state: MemberState,
-    /// The reason why it waits, or its fault.
+    /// Why it waits, or what has failed.
     pub message: Option<String>,
     /// Fingerprint of the key that it attested.
     pub fingerprint: Option<String>,
     /// The newest sequence that it executed.
     pub sequence: Option<u64>,
-    /// Its version.
+    /// The release that its node runs.
     pub version: Option<String>,
 }
 
-/// The pods that are to become validators of the living chain.
+/// Returns the pods that are to become validators of the running chain.
 #[must_use]
 pub fn candidates(
     view: &ClusterView,
@@ -110,22 +126,24 @@ pub fn candidates(
             Some(Report::JoiningNode(joining_node)) => Some(joining_node),
             _ => None,
         };
+
         let (state, message) = match joining_node {
             Some(joining_node) if view.is_key_used(&joining_node.key) => {
-                let why =
+                let reason =
                     "its volume holds the key of a validator that left; it generates a new one";
-                (MemberState::Waiting, Some(why.to_string()))
+                (MemberState::Waiting, Some(reason.to_string()))
             }
             Some(joining_node) => {
                 let self_report = joining_node_report(joining_node);
-                let learns = self_report.role == report::Role::Learner;
-                let state = if learns { MemberState::Learner } else { MemberState::Waiting };
+                let is_learner = self_report.role == report::Role::Learner;
+                let state = if is_learner { MemberState::Learner } else { MemberState::Waiting };
                 (state, Some(self_report.waits_for))
             }
-            None => without_status(view, ordinal, &sighting(view, ordinal, &name)),
+            None => without_status(view, ordinal, &member_observation(view, ordinal, &name)),
         };
+
         let fault = match view.pods.get(&ordinal) {
-            Some(pod) => kept(pod, now_ms),
+            Some(pod) => stuck_termination_hint(pod, now_ms),
             None => view.pods_refused.clone(),
         };
         Candidate {
@@ -141,20 +159,22 @@ pub fn candidates(
     missing.map(candidate).collect()
 }
 
-/// The account of a node that is no validator, whatever it calls itself.
+/// Returns the report of a node that is no validator, whatever role it claims.
 fn joining_node_report(joining_node: &JoiningNode) -> SelfReport {
-    let learns = joining_node.status.chain_id.is_some();
-    let does = if learns { "it is syncing the chain" } else { "it waiting for the genesis" };
+    let is_learner = joining_node.status.chain_id.is_some();
+    let activity =
+        if is_learner { "it is syncing the chain" } else { "it waiting for the genesis" };
     SelfReport {
-        role: if learns { report::Role::Learner } else { report::Role::Waiting },
+        role: if is_learner { report::Role::Learner } else { report::Role::Waiting },
         storage_low: false,
         ready: false,
-        waits_for: format!("its key is not a validator key yet; {does}"),
+        waits_for: format!("its key is not a validator key yet; {activity}"),
         ..from_status(&joining_node.status)
     }
 }
 
-fn sighting(view: &ClusterView, ordinal: usize, name: &str) -> MemberObservation {
+/// Combines a member's pod, its response to this poll, and what the last status says about it.
+fn member_observation(view: &ClusterView, ordinal: usize, name: &str) -> MemberObservation {
     let history = view.histories.get(&ordinal).copied().unwrap_or_default();
     let response = match view.reports.get(&ordinal) {
         Some(Report::Status(status)) => {
@@ -167,30 +187,31 @@ fn sighting(view: &ClusterView, ordinal: usize, name: &str) -> MemberObservation
             }
             Some(PollResponse::Report(Box::new(self_report)))
         }
-        Some(Report::Silent(why)) => Some(PollResponse::Silent(why.clone())),
+        Some(Report::Silent(reason)) => Some(PollResponse::Silent(reason.clone())),
         Some(Report::Unreviewed(failure)) => Some(PollResponse::Silent(failure.message.clone())),
-        Some(Report::NotServing(why)) => Some(PollResponse::NotServing(why.clone())),
-        Some(Report::Refused(why)) => Some(PollResponse::Refused(why.clone())),
+        Some(Report::NotServing(reason)) => Some(PollResponse::NotServing(reason.clone())),
+        Some(Report::Refused(reason)) => Some(PollResponse::Refused(reason.clone())),
         Some(Report::Attested(_)) | None => None,
     };
+
     let status = &view.cluster.status;
-    let before = status.members.iter().find(|member| member.name == name);
+    let previous = status.members.iter().find(|member| member.name == name);
     MemberObservation {
-        pod: view.pods.get(&ordinal).map(|pod| facts(view, pod)),
+        pod: view.pods.get(&ordinal).map(|pod| pod_facts(view, pod)),
         response,
-        absent_since_ms: before.and_then(|member| unix_ms(member.absent_since.as_ref()?)),
-        last_history: before.map_or_else(History::default, |member| History {
+        absent_since_ms: previous.and_then(|member| unix_ms(member.absent_since.as_ref()?)),
+        last_history: previous.map_or_else(History::default, |member| History {
             first: member.first_sequence.and_then(|first| first.try_into().ok()),
             backfill_percent: member.backfill_percent.and_then(|percent| percent.try_into().ok()),
             is_truncated: member.history_truncated == Some(true),
         }),
         was_suspected: status.suspected.iter().any(|suspect| suspect == name),
-        was_dissenting: before
+        was_dissenting: previous
             .is_some_and(|member| member.role == MemberState::Dissenting.as_str()),
     }
 }
 
-fn facts(view: &ClusterView, pod: &Pod) -> PodFacts {
+fn pod_facts(view: &ClusterView, pod: &Pod) -> PodFacts {
     let unproven = view.cluster.status.unproven_since.as_ref().and_then(unix_ms);
     PodFacts {
         running: pod.running,
@@ -206,31 +227,36 @@ fn facts(view: &ClusterView, pod: &Pod) -> PodFacts {
     }
 }
 
-/// The state of a pod that is neither a validator nor a joining node.
+/// Returns the state of a pod that is neither a validator nor a joining node.
 fn without_status(
     view: &ClusterView,
     ordinal: usize,
-    seen: &MemberObservation,
+    observation: &MemberObservation,
 ) -> (MemberState, Option<String>) {
     match view.reports.get(&ordinal) {
         Some(Report::Attested(_)) => {
             (MemberState::Waiting, Some("attested, waiting for the genesis".to_string()))
         }
         Some(Report::Status(_) | Report::JoiningNode(_)) => (MemberState::Waiting, None),
-        Some(Report::Refused(why)) => (MemberState::Foreign, Some(why.clone())),
-        _ => participation::state_without_report(seen.pod.as_ref(), seen.response.as_ref()),
+        Some(Report::Refused(reason)) => (MemberState::Foreign, Some(reason.clone())),
+        _ => participation::state_without_report(
+            observation.pod.as_ref(),
+            observation.response.as_ref(),
+        ),
     }
 }
 
-fn unborn(view: &ClusterView) -> Participation {
+/// Lists the future validators of a cluster that has no genesis yet.
+fn before_bootstrap(view: &ClusterView) -> Participation {
     let members = (0..).map(NodeId).zip(0..view.cluster.replicas).map(|(id, ordinal)| {
         let name = view.cluster.names.pod(ordinal);
-        let seen = sighting(view, ordinal, &name);
-        let (state, message) = without_status(view, ordinal, &seen);
+        let observation = member_observation(view, ordinal, &name);
+        let (state, message) = without_status(view, ordinal, &observation);
         let attested = match view.reports.get(&ordinal) {
             Some(Report::Attested(attested)) => Some(attested),
             _ => None,
         };
+
         Member {
             id,
             ordinal: Some(ordinal),
@@ -243,10 +269,11 @@ fn unborn(view: &ClusterView) -> Participation {
             version: attested.map(|attested| attested.version.clone()),
             suspected: false,
             is_connected: false,
-            pod: seen.pod,
-            absent_since_ms: seen.absent_since_ms,
+            pod: observation.pod,
+            absent_since_ms: observation.absent_since_ms,
         }
     });
+
     Participation {
         members: members.collect(),
         agreement: Agreement::default(),

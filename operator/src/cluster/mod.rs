@@ -1,17 +1,22 @@
-//! The CretoCluster controller: it observes a cluster, plans and applies steps, and reports a status.
+//! The CretoCluster controller: it observes a cluster, plans and applies steps, and reports a
+//! status.
+//!
+//! A cluster runs one chain: a ledger that its validators replicate with BFT consensus. The
+//! components are all that it owns besides: credentials, archiver, history reader and backup
+//! schedule. A pure module does no I/O.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`observe`], [`view`] | all input of a reconcile, and the form that it takes |
-//! | [`identity`], [`members`] | whose chain this is, and the state of each member |
-//! | `snapshot` | the same for the components: credentials, archiver, reader and schedule |
-//! | `backups`, `destinations`, `gateways` | facts that both plan and status derive from it |
-//! | `protection` | which grants wait for a rule that a gateway lacks: pure |
-//! | [`plan`] | the steps of the reconcile: pure, at most one of them disruptive |
-//! | [`preflight`] | disks, clocks and the network before the bootstrap: pure |
-//! | [`repair`] | what has to be made or put back: pure, part of the plan |
-//! | [`apply`] | all output of a reconcile but the status |
-//! | [`status`] | what the resource says afterwards: pure |
+//! | [`observe`], [`view`] | reads all input of a reconcile, and the types that hold it |
+//! | [`identity`], [`members`] | decides which chain the pods belong to, and each member's state |
+//! | `snapshot` | holds the observed state of the components |
+//! | `backups`, `destinations`, `gateways` | derives facts that both plan and status need |
+//! | `protection` | decides which grants wait for a rule that a gateway lacks: pure |
+//! | [`plan`] | decides the steps of the reconcile: pure, at most one of them disruptive |
+//! | [`preflight`] | checks disks, clocks and the network before the bootstrap: pure |
+//! | [`repair`] | finds the objects to create or revert: pure, part of the plan |
+//! | [`apply`] | performs all writes of a reconcile but that of the status |
+//! | [`status`] | computes the resource's status: pure |
 //! | [`reconcile`] | the entry point, which runs these stages |
 //! | [`context`] | the clients and the in-memory state that all reconciles share |
 

@@ -1,17 +1,17 @@
-//! An Event about a CretoCluster.
+//! The content of a Kubernetes Event about a CretoCluster, which the reconcile then publishes.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 
 /// Something that people should read about in `kubectl describe`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
-    /// For programs.
+    /// The Event's machine-readable reason.
     pub reason: &'static str,
-    /// The action, for programs.
+    /// The Event's machine-readable action.
     pub action: &'static str,
-    /// For people.
+    /// The message for people.
     pub note: String,
-    /// Whether someone should look.
+    /// Whether the Event's type is Warning rather than Normal.
     pub warning: bool,
     /// The object that it is about, besides the CretoCluster.
     pub related: Option<ObjectReference>,

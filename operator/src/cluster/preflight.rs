@@ -1,16 +1,19 @@
-//! Disks, clocks and the network before the birth of a chain. The status tells them with their
-//! figures, and the chain begins all the same unless the spec says otherwise.
+//! Evaluates the disks, clocks and network that the nodes measure before a chain is bootstrapped.
+//!
+//! The status reports the figures. The bootstrap proceeds even if they are bad, unless
+//! `spec.preflight` requires them to pass. This module does no I/O.
 
 use crate::cluster::view::{ClusterView, Measurements, Report};
 use cretoai_control::api::NEEDED_DATAGRAM;
 use std::{collections::BTreeMap, ops::Range};
 
-/// A decision waits for several synced writes, one after the other. A good disk takes 10 ms for one.
+/// A decision waits for several synced writes, one after the other. A good disk takes 10 ms for
+/// one.
 const SLOW_WRITE_MS: u64 = 50;
 /// Validators whose clocks differ by 1 s wait for each other's proposals.
 const CLOCK_OFF_MS: u64 = 500;
-/// Pairs of pods that the message names. A chain of 31 has 465.
-const NAMED: usize = 6;
+/// The most pairs of pods that the message names. A chain of 31 validators has 465.
+const MAX_NAMED_PAIRS: usize = 6;
 
 /// The verdict on all nodes that were measured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,14 +29,14 @@ pub struct Preflight {
 }
 
 impl Preflight {
-    /// Whether nothing bad was found.
+    /// Returns true if no problem was found.
     #[must_use]
     pub const fn passed(&self) -> bool {
         !self.lost && !self.slow && !self.off
     }
 }
 
-/// Judges the nodes that were attested in this pass. Nothing, if none was measured.
+/// Evaluates the nodes that were attested in this reconcile. Returns `None` if none was measured.
 #[must_use]
 pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     let measured = view.reports.iter().filter_map(|(ordinal, report)| match report {
@@ -41,28 +44,33 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
         _ => None,
     });
     let measured: Vec<(usize, &Measurements)> = measured.collect();
-    let mut clocks: Vec<i64> = measured.iter().map(|(_, one)| one.clock_ahead_ms).collect();
+
+    let mut clocks: Vec<i64> = measured.iter().map(|(_, node)| node.clock_ahead_ms).collect();
     clocks.sort_unstable();
-    // The operator's own clock may be the one that is off.
+    // Clocks are compared with their median, because the operator's own clock may be the wrong one.
     let median = *clocks.get(clocks.len() / 2)?;
-    let (mut slow, mut off) = (Vec::new(), Vec::new());
-    let (mut slowest, mut farthest) = (0, 0);
-    for (ordinal, one) in &measured {
+
+    let mut slow = Vec::new();
+    let mut off = Vec::new();
+    let mut slowest = 0;
+    let mut farthest = 0;
+    for (ordinal, node) in &measured {
         let name = view.cluster.names.pod(*ordinal);
-        let ahead = one.clock_ahead_ms.saturating_sub(median);
-        slowest = slowest.max(one.synced_write_ms);
+        let ahead = node.clock_ahead_ms.saturating_sub(median);
+        slowest = slowest.max(node.synced_write_ms);
         farthest = farthest.max(ahead.unsigned_abs());
-        if one.synced_write_ms > SLOW_WRITE_MS {
-            slow.push(format!("{name} takes {} ms for a synced write", one.synced_write_ms));
+        if node.synced_write_ms > SLOW_WRITE_MS {
+            slow.push(format!("{name} takes {} ms for a synced write", node.synced_write_ms));
         }
         if ahead.unsigned_abs() > CLOCK_OFF_MS {
-            let way = if ahead > 0 { "ahead of" } else { "behind" };
-            off.push(format!("the clock of {name} is {} ms {way} the others", ahead.abs()));
+            let direction = if ahead > 0 { "ahead of" } else { "behind" };
+            off.push(format!("the clock of {name} is {} ms {direction} the others", ahead.abs()));
         }
     }
+
     let pairs = pairs(&measured);
-    let blocked = between(view, &pairs, 0..1);
-    let narrow = between(view, &pairs, 1..NEEDED_DATAGRAM);
+    let blocked = name_pairs(view, &pairs, 0..1);
+    let narrow = name_pairs(view, &pairs, 1..NEEDED_DATAGRAM);
     let fixes = [
         (
             &blocked,
@@ -77,9 +85,11 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
         (&slow, "10 ms are expected; choose a faster spec.storage.storageClassName"),
         (&off, "synchronise the clocks of the hosts"),
     ];
-    let told = fixes.iter().filter(|(found, _)| !found.is_empty());
-    let told: Vec<String> =
-        told.map(|(found, fix)| format!("{}: {fix}", found.join(", "))).collect();
+
+    let problems = fixes.iter().filter(|(found, _)| !found.is_empty());
+    let problems: Vec<String> =
+        problems.map(|(found, fix)| format!("{}: {fix}", found.join(", "))).collect();
+
     let mut figures = format!(
         "before bootstrap, a synced write took at most {slowest} ms, and clocks differed by at \
          most {farthest} ms"
@@ -87,16 +97,16 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     if let Some(longest) = pairs.values().min() {
         figures += &format!("; datagrams of {longest} bytes passed between all pods");
     }
-    let message = if told.is_empty() { figures } else { told.join("; ") };
+    let message = if problems.is_empty() { figures } else { problems.join("; ") };
     let lost = !blocked.is_empty() || !narrow.is_empty();
     Some(Preflight { slow: !slow.is_empty(), off: !off.is_empty(), lost, message })
 }
 
-/// The longest datagram that passed between two pods, in the worse direction.
+/// Returns, for each pair of pods, the longest datagram that passed in the worse direction.
 fn pairs(measured: &[(usize, &Measurements)]) -> BTreeMap<(usize, usize), u16> {
     let mut pairs = BTreeMap::new();
-    for (from, one) in measured {
-        for (to, longest) in &one.datagrams {
+    for (from, node) in measured {
+        for (to, longest) in &node.datagrams {
             let worse = pairs.entry((*from.min(to), *from.max(to))).or_insert(*longest);
             *worse = (*worse).min(*longest);
         }
@@ -104,21 +114,23 @@ fn pairs(measured: &[(usize, &Measurements)]) -> BTreeMap<(usize, usize), u16> {
     pairs
 }
 
-/// The pairs whose longest datagram has such a length. After the first ones only their number.
-fn between(
+/// Names the pairs whose longest datagram is within `lengths`. Those beyond [`MAX_NAMED_PAIRS`] are
+/// only counted.
+fn name_pairs(
     view: &ClusterView,
     pairs: &BTreeMap<(usize, usize), u16>,
     lengths: Range<u16>,
 ) -> Vec<String> {
     let found: Vec<_> = pairs.iter().filter(|(_, longest)| lengths.contains(*longest)).collect();
     let name = |ordinal: &usize| view.cluster.names.pod(*ordinal);
-    let first = found.iter().take(NAMED);
-    let mut told: Vec<String> =
+
+    let first = found.iter().take(MAX_NAMED_PAIRS);
+    let mut names: Vec<String> =
         first.map(|((one, other), _)| format!("{} and {}", name(one), name(other))).collect();
-    if found.len() > NAMED {
-        told.push(format!("{} other pairs", found.len() - NAMED));
+    if found.len() > MAX_NAMED_PAIRS {
+        names.push(format!("{} other pairs", found.len() - MAX_NAMED_PAIRS));
     }
-    told
+    names
 }
 
 #[cfg(test)]
@@ -132,10 +144,10 @@ mod tests {
     use cretoai_crds::PreflightPolicy;
     use serde_json::json;
 
-    /// Nodes that wait for their genesis.
+    /// Returns the view of a cluster whose nodes wait for their genesis.
     fn waiting(replicas: usize) -> ClusterView {
         let mut world = World::new(json!({ "replicas": replicas }));
-        while !world.view().reports.values().any(|one| matches!(one, Report::Attested(_))) {
+        while !world.view().reports.values().any(|report| matches!(report, Report::Attested(_))) {
             world.settle(1);
         }
         world.view()
@@ -157,17 +169,23 @@ mod tests {
             let found = preflight(&view).unwrap();
             (found.slow, found.off, found.message)
         };
+
         // The operator's clock is an hour behind.
-        let (slow, off, told) =
+        let (slow, off, message) =
             evaluate([(2, 3_600_000), (9, 3_600_040), (50, 3_599_600), (1, 3_600_000)]);
-        assert!(!slow && !off && told.contains("50 ms") && told.contains("400 ms"), "{told}");
-        let (slow, off, told) = evaluate([(2, 0), (180, 0), (1, -900), (1, 0)]);
+        assert!(
+            !slow && !off && message.contains("50 ms") && message.contains("400 ms"),
+            "{message}"
+        );
+
+        let (slow, off, message) = evaluate([(2, 0), (180, 0), (1, -900), (1, 0)]);
         assert!(slow && off);
-        assert!(told.contains("prod-1 takes 180 ms"), "{told}");
-        assert!(told.contains("prod-2 is 900 ms behind"), "{told}");
+        assert!(message.contains("prod-1 takes 180 ms"), "{message}");
+        assert!(message.contains("prod-2 is 900 ms behind"), "{message}");
     }
 
-    /// The verdict if datagrams of this length pass from one pod to another.
+    /// Returns the verdict if `longest` gives the longest datagram that passes from one pod to
+    /// another.
     fn evaluate(replicas: usize, longest: fn(usize, usize) -> u16) -> (bool, String) {
         let mut view = waiting(replicas);
         for (from, report) in &mut view.reports {
@@ -200,6 +218,7 @@ mod tests {
             };
             (plan.steps.iter().any(|step| matches!(step, Step::CreateGenesis(_))), waits)
         };
+
         assert!(begins(PreflightPolicy::Report, Some(180)).0);
         let (begun, waits) = begins(PreflightPolicy::Require, Some(180));
         assert!(!begun && waits.contains("prod-0 takes 180 ms"), "{waits}");
@@ -210,16 +229,25 @@ mod tests {
 
     #[test]
     fn pods_between_which_datagrams_are_lost_are_named_with_the_fix() {
-        let (lost, told) = evaluate(4, |from, to| if from + to == 3 { 1_200 } else { 1_452 });
-        assert!(!lost && told.contains("datagrams of 1200 bytes passed between all"), "{told}");
+        let (lost, message) = evaluate(4, |from, to| if from + to == 3 { 1_200 } else { 1_452 });
+        assert!(
+            !lost && message.contains("datagrams of 1200 bytes passed between all"),
+            "{message}"
+        );
+
         // QUIC needs both directions.
-        let (lost, told) = evaluate(4, |from, to| if (from, to) == (3, 0) { 0 } else { 1_452 });
-        assert!(lost && told.starts_with("prod-0 and prod-3: no UDP passes"), "{told}");
-        assert!(told.contains("NetworkPolicies") && !told.contains("MTU"), "{told}");
-        let (lost, told) = evaluate(4, |from, to| if from.max(to) == 2 { 100 } else { 1_452 });
-        assert!(lost && told.starts_with("prod-0 and prod-2, prod-1 and prod-2: data"), "{told}");
-        assert!(told.contains("MTU") && !told.contains("NetworkPolicies"), "{told}");
-        let (_, told) = evaluate(7, |_, _| 0);
-        assert!(told.contains("prod-0 and prod-6, 15 other pairs: no UDP"), "{told}");
+        let (lost, message) = evaluate(4, |from, to| if (from, to) == (3, 0) { 0 } else { 1_452 });
+        assert!(lost && message.starts_with("prod-0 and prod-3: no UDP passes"), "{message}");
+        assert!(message.contains("NetworkPolicies") && !message.contains("MTU"), "{message}");
+
+        let (lost, message) = evaluate(4, |from, to| if from.max(to) == 2 { 100 } else { 1_452 });
+        assert!(
+            lost && message.starts_with("prod-0 and prod-2, prod-1 and prod-2: data"),
+            "{message}"
+        );
+        assert!(message.contains("MTU") && !message.contains("NetworkPolicies"), "{message}");
+
+        let (_, message) = evaluate(7, |_, _| 0);
+        assert!(message.contains("prod-0 and prod-6, 15 other pairs: no UDP"), "{message}");
     }
 }

@@ -1,5 +1,9 @@
 //! Holds a new grant back until every gateway has the rules that protect what it gives access to.
 //!
+//! The gateway is the ledger's HTTP API, and a grant is a role or a topic of one of its clients.
+//! The plan applies this module when it writes the clients' tokens. The rules are `digestOnly`,
+//! which stores only a digest of each event of a topic, and the access record, which logs reads.
+//!
 //! Gateways reload their tokens, but get their rules only with a new pod, which may never start.
 //! For example, one edit adds a topic with `digestOnly` and a client for it. An old pod would admit
 //! that client, and store its events in the clear for good.
@@ -60,10 +64,10 @@ fn has_role(client: &ApiClient, roles: &[&str]) -> bool {
     client.roles.iter().any(|role| roles.contains(&role.as_str()))
 }
 
-/// Whether a client has all topics that start with `prefix`.
+/// Returns true if a client has all topics that start with `prefix`.
 fn has_prefix(client: &ApiClient, prefix: &str) -> bool {
     has_all_topics(client)
-        || client.topic_prefixes.iter().flatten().any(|own| prefix.starts_with(own))
+        || client.topic_prefixes.iter().flatten().any(|granted| prefix.starts_with(granted))
 }
 
 const fn has_all_topics(client: &ApiClient) -> bool {
@@ -71,24 +75,25 @@ const fn has_all_topics(client: &ApiClient) -> bool {
 }
 
 fn has_topic(client: &ApiClient, topic: &str) -> bool {
-    has_prefix(client, topic) || client.topics.iter().flatten().any(|own| own == topic)
+    has_prefix(client, topic) || client.topics.iter().flatten().any(|granted| granted == topic)
 }
 
-/// Whether a client's token is of no use, because it has no topic.
+/// Returns true if a client has no topic, so that its token is of no use.
 pub(crate) fn has_no_topic(client: &ApiClient) -> bool {
     client.topics.as_ref().is_some_and(Vec::is_empty) && client.topic_prefixes.is_none()
 }
 
-/// Returns `client` with the topics that `before` has too, and those of its own topics and prefixes
-/// that `may_add` accepts. Its second argument says whether the name is a prefix.
+/// Returns `client` with only those topics and prefixes that `before` has too, or that `may_add`
+/// accepts. The second argument of `may_add` says whether the name is a prefix.
 fn narrowed(
     client: &ApiClient,
     before: Option<&ApiClient>,
     may_add: impl Fn(&str, bool) -> bool,
 ) -> ApiClient {
     let select = |is_prefix: bool| {
-        let names =
-            |it: &ApiClient| if is_prefix { it.topic_prefixes.clone() } else { it.topics.clone() };
+        let names = |entry: &ApiClient| {
+            if is_prefix { entry.topic_prefixes.clone() } else { entry.topics.clone() }
+        };
         let has = if is_prefix { has_prefix } else { has_topic };
         let mut own = names(client).unwrap_or_default();
         own.retain(|name| may_add(name, is_prefix) || before.is_some_and(|old| has(old, name)));
@@ -96,11 +101,13 @@ fn narrowed(
         earlier.retain(|name| has(client, name) && !own.contains(name));
         [own, earlier].concat()
     };
+
     let topic_prefixes = Some(select(true)).filter(|prefixes| !prefixes.is_empty());
     ApiClient { topics: Some(select(false)), topic_prefixes, ..client.clone() }
 }
 
-/// Returns `client` without some roles. A client needs a role, so the last one loses its topics.
+/// Returns `client` without some roles. A client needs a role, so if none would remain, it loses
+/// its topics instead.
 fn without_roles(client: &ApiClient, is_dropped: impl Fn(&String) -> bool) -> ApiClient {
     let roles = Vec::from_iter(client.roles.iter().filter(|role| !is_dropped(role)).cloned());
     if roles.is_empty() {
@@ -115,15 +122,16 @@ impl MissingRules {
         let topics = spec.iter().flat_map(|api| &api.intake).flat_map(|intake| &intake.topics);
         let topics = topics.filter(|topic| topic.digest_only == Some(true));
         let topics = BTreeSet::from_iter(topics.map(|topic| topic.name.clone()));
+
         let mut missing = Self::default();
-        for (name, own) in gateways {
-            let lacks_record =
-                strictness(own.access_record) < strictness(spec.and_then(|api| api.access_record));
-            if lacks_record || !topics.is_subset(&own.digest_topics) {
+        for (name, rules) in gateways {
+            let lacks_record = strictness(rules.access_record)
+                < strictness(spec.and_then(|api| api.access_record));
+            if lacks_record || !topics.is_subset(&rules.digest_topics) {
                 missing.pods.push(name.clone());
             }
             missing.lacks_access_record |= lacks_record;
-            missing.digest_topics.extend(&topics - &own.digest_topics);
+            missing.digest_topics.extend(&topics - &rules.digest_topics);
         }
         missing
     }
@@ -134,28 +142,35 @@ impl MissingRules {
         if self.lacks_access_record { with_earlier_reads(&client, before) } else { client }
     }
 
+    /// Returns `client` without its new write access to topics whose `digestOnly` a gateway lacks.
     fn with_permitted_writes(&self, client: &ApiClient, before: Option<&ApiClient>) -> ApiClient {
-        let writes = |it: &ApiClient, topic: &str| has_role(it, SUBMIT) && has_topic(it, topic);
+        let writes =
+            |entry: &ApiClient, topic: &str| has_role(entry, SUBMIT) && has_topic(entry, topic);
         let is_new = |topic: &&String| {
             writes(client, topic) && !before.is_some_and(|old| writes(old, topic))
         };
-        let new = Vec::from_iter(self.digest_topics.iter().filter(is_new));
-        if new.is_empty() {
+
+        let new_topics = Vec::from_iter(self.digest_topics.iter().filter(is_new));
+        if new_topics.is_empty() {
             return client.clone();
         }
+
         // A token has one set of topics for all its roles, and cannot have all topics but one.
         let had_role = before.is_some_and(|old| has_role(old, SUBMIT));
-        let had_topic = before.is_some_and(|old| new.iter().any(|topic| has_topic(old, topic)));
+        let had_topic =
+            before.is_some_and(|old| new_topics.iter().any(|topic| has_topic(old, topic)));
         if had_topic || (has_all_topics(client) && !had_role) {
             return without_roles(client, |role| SUBMIT.contains(&role.as_str()));
         }
+
         narrowed(client, before, |name, is_prefix| {
-            !new.iter()
+            !new_topics
+                .iter()
                 .any(|topic| if is_prefix { topic.starts_with(name) } else { *topic == name })
         })
     }
 
-    /// Says what the `clients` wait for, unless there are none.
+    /// Returns a message that says what the `clients` wait for, unless there are none.
     pub(crate) fn explain(&self, clients: &[String]) -> Option<String> {
         let topics = self.digest_topics.iter().map(|topic| format!("digestOnly of topic {topic}"));
         let record = self.lacks_access_record.then(|| "spec.api.accessRecord".to_owned());
@@ -175,6 +190,7 @@ fn with_earlier_reads(client: &ApiClient, before: Option<&ApiClient>) -> ApiClie
     let client = without_roles(client, |role| {
         READ.contains(&role.as_str()) && before.is_none_or(|old| !old.roles.contains(role))
     });
+
     let is_wider = |old: &ApiClient| {
         (has_all_topics(&client) && !has_all_topics(old))
             || client.topics.iter().flatten().any(|topic| !has_topic(old, topic))
@@ -207,7 +223,9 @@ mod tests {
         for roles in [&ROLES[..1], &ROLES[1..2], &ROLES[..2], &ROLES[1..], &ROLES[2..]] {
             all.push(client(roles, None, None));
             for topics in [&[][..], &TOPICS[..1], &TOPICS[1..3], &TOPICS[..3]] {
-                all.extend([None, Some(&["p/"][..])].map(|it| client(roles, Some(topics), it)));
+                all.extend(
+                    [None, Some(&["p/"][..])].map(|prefixes| client(roles, Some(topics), prefixes)),
+                );
             }
         }
         all
@@ -221,14 +239,17 @@ mod tests {
     #[test]
     fn every_change_of_a_client_withholds_the_unprotected_grants_and_keeps_the_earlier_ones() {
         let all = all_clients();
-        let allows = |it: &ApiClient, role, topic| has_role(it, &[role]) && has_topic(it, topic);
+        let allows =
+            |entry: &ApiClient, role, topic| has_role(entry, &[role]) && has_topic(entry, topic);
+
         for rules in [missing(true, false), missing(false, true), missing(true, true)] {
             for desired in &all {
                 for before in all.iter().map(Some).chain([None]) {
                     let granted = rules.permitted(desired, before);
                     let case = format!("{rules:?}: from {before:?} to {desired:?}: {granted:?}");
                     let mut is_affected = false;
-                    for (role, topic) in ROLES.into_iter().flat_map(|it| TOPICS.map(|to| (it, to)))
+                    for (role, topic) in
+                        ROLES.into_iter().flat_map(|role| TOPICS.map(|topic| (role, topic)))
                     {
                         let is_desired = allows(desired, role, topic);
                         let was_allowed = before.is_some_and(|old| allows(old, role, topic));

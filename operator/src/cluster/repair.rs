@@ -1,8 +1,9 @@
-//! The objects of a cluster that have to be made or put back. Pure.
+//! Plans the steps that create missing Kubernetes objects, revert drifted ones and remove obsolete
+//! ones. It is a part of the plan stage, and does no I/O.
 //!
-//! The rule that it keeps: an object is as it should be only if it is what the API server made of
-//! our wish, no less and no more. What somebody added is put back like what somebody changed; what
-//! the server's own defaults and admission made of our wish is no change.
+//! Invariant: an object is up to date only if it is exactly what the API server stored for the
+//! desired object. An added field is reverted like a changed one. The server's own defaults and the
+//! changes of admission webhooks do not count as drift.
 
 use crate::{
     chain_identity::ChainIdentity,
@@ -19,24 +20,29 @@ use cretoai_types::EpochPin;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// While pods cannot be created, the StatefulSet controller is asked again this often: by itself it
-/// waits up to a quarter of an hour.
+/// How often the StatefulSet controller is prompted to retry while pods cannot be created. By
+/// itself it backs off for up to a quarter of an hour.
 const RETRY_PODS_MS: u64 = 15_000;
 
-/// The newest proved epoch. A restarted operator may not have proved the published one again yet,
-/// and the pin never moves back.
+/// Returns the gateway's pin: an epoch (a period with fixed validators) and the hash of its
+/// validators. The gateway refuses any history that does not lead to them.
+///
+/// The pin is the newer of the proven epoch and the published one. A restarted operator may not
+/// have proven the published one again yet, and the pin never moves back.
 fn gateway_pin(view: &ClusterView, identity: &ChainIdentity) -> Option<EpochPin> {
-    let proved = view.epoch.as_ref().map(|epoch| EpochPin::of(&epoch.validators));
+    let proven = view.epoch.as_ref().map(|epoch| EpochPin::of(&epoch.validators));
     let config_map =
         view.live.get(&Key { kind: Kind::ConfigMap, name: view.cluster.names.config() });
     let published = config_map.zip(resources::pin_key(identity)).and_then(|(config_map, key)| {
         config_map.get("data")?.get(key)?.as_str()?.parse::<EpochPin>().ok()
     });
-    published.into_iter().chain(proved).max_by_key(|pin| pin.epoch)
+    published.into_iter().chain(proven).max_by_key(|pin| pin.epoch)
 }
 
-/// Every object that is missing or differs from the wanted one. `others` is the number of
-/// validators of other owners that participate, and `kept_gateway_image` is as in [`RenderParams`].
+/// Returns the steps for every object that is missing or differs from the desired one.
+///
+/// `others` is the number of participating validators that other owners of the chain run.
+/// `kept_gateway_image` is described in [`RenderParams`].
 #[must_use]
 pub fn objects(
     view: &ClusterView,
@@ -47,12 +53,13 @@ pub fn objects(
 ) -> Vec<Step> {
     let stateful_set = view.stateful_set();
     let quorum = view.quorum();
-    let says_nothing =
+    let lacks_config =
         |report: &&Report| matches!(report, Report::Status(status) if status.config.is_none());
     let held = held_image(view);
     let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
     let target_port = service.and_then(|service| service.pointer("/spec/ports/0/targetPort"));
     let size = volumes::desired_size(view);
+
     let params = RenderParams {
         cluster: &view.cluster,
         identity,
@@ -72,10 +79,11 @@ pub fn objects(
         claim_size: stateful_set.map_or(Some(&size), StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),
         // If fewer than w nodes report no configuration, all of these may be faulty.
-        nodes_reload: view.reports.values().filter(says_nothing).count() < quorum.w,
+        nodes_reload: view.reports.values().filter(lacks_config).count() < quorum.w,
         requires_zone_spread: zone_spread::is_required(view),
         min_zones: zone_spread::min_zones(view),
     };
+
     resources::all(&params)
         .into_iter()
         .map(|desired| match desired.key.kind {
@@ -87,15 +95,16 @@ pub fn objects(
             if api.is_some_and(|api| !view.apis.contains(api)) {
                 return None;
             }
+
             let drift = match view.live.get(&desired.key) {
-                // A route waits until every pod that it leads to asks for tokens.
+                // A route is created only once every pod behind it requires tokens.
                 None if desired.key.kind == Kind::HTTPRoute
                     && !resources::gateway_is_guarded(&view.cluster, &view.live) =>
                 {
                     return None;
                 }
                 None => None,
-                // Ours is made once that one is gone.
+                // Ours is created once the other owner's object is gone.
                 Some(live) if resources::owner_of(live, &view.cluster) != Owner::Ours => {
                     return None;
                 }
@@ -105,6 +114,7 @@ pub fn objects(
                         .unwrap_or_else(|| "something was added".to_string())
                 }),
             };
+
             let steps = stateful_set::instead_of_apply(view, &params, &desired);
             Some(steps.unwrap_or_else(|| vec![Step::Apply { desired: Box::new(desired), drift }]))
         })
@@ -112,15 +122,17 @@ pub fn objects(
         .collect()
 }
 
-/// Why optional objects that the spec asks for are not made or of no use, by their API.
+/// Returns, by API, why optional objects that the spec asks for are missing or of no use.
 #[must_use]
 pub fn unavailable(view: &ClusterView) -> BTreeMap<&'static str, String> {
-    let asked = resources::optional(&view.cluster).into_iter().filter(|(_, asked)| *asked);
-    let told = asked.filter_map(|(key, _)| {
+    let requested =
+        resources::optional(&view.cluster).into_iter().filter(|(_, requested)| *requested);
+    let problems = requested.filter_map(|(key, _)| {
         let api = key.kind.optional_api()?;
         let live = view.live.get(&key);
         let is_foreign = |live: &Value| resources::owner_of(live, &view.cluster) == Owner::Foreign;
-        let why = if !view.apis.contains(api) {
+
+        let message = if !view.apis.contains(api) {
             let fix = match key.kind {
                 Kind::HTTPRoute => "the Gateway API, or remove spec.api.service.route",
                 _ => "the Prometheus Operator, or switch spec.monitoring off",
@@ -135,32 +147,36 @@ pub fn unavailable(view: &ClusterView) -> BTreeMap<&'static str, String> {
         } else {
             return None;
         };
-        Some((api, why))
+        Some((api, message))
     });
-    told.collect()
+    problems.collect()
 }
 
-/// Removes what is left of a gateway or of optional objects that were switched off.
+/// Returns the steps that remove the objects of a gateway, or optional ones, that were switched
+/// off.
 #[must_use]
 pub fn leftovers(view: &ClusterView) -> Vec<Step> {
     let has_gateway = view.cluster.spec.api.is_some();
     let of_gateway = resources::gateway_keys(&view.cluster).map(|key| (key, has_gateway));
     let keys = of_gateway.into_iter().chain(resources::optional(&view.cluster));
-    let ours = |live: &Value| resources::owner_of(live, &view.cluster) == Owner::Ours;
-    let left = keys.filter(|(_, asked)| !asked).filter_map(|(key, _)| {
-        let live = view.live.get(&key).filter(|live| ours(live))?;
+    let is_ours = |live: &Value| resources::owner_of(live, &view.cluster) == Owner::Ours;
+
+    let removals = keys.filter(|(_, requested)| !requested).filter_map(|(key, _)| {
+        let live = view.live.get(&key).filter(|live| is_ours(live))?;
         let uid = live.pointer("/metadata/uid")?.as_str()?.to_string();
         Some(Step::Remove { key, uid })
     });
-    left.collect()
+    removals.collect()
 }
 
-/// Has the StatefulSet controller create pods again that the API server refused.
+/// Returns a step that makes the StatefulSet controller retry the pods that the API server
+/// rejected, if a retry is due.
 #[must_use]
 pub fn retry_pods(view: &ClusterView, now_ms: u64) -> Option<Step> {
     view.pods_refused.as_ref()?;
     let set = view.stateful_set()?;
     let last = set.annotation(RETRY).and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+
     // A time that lies ahead was written by a wrong clock.
     let waited = now_ms.checked_sub(last).is_none_or(|waited| waited >= RETRY_PODS_MS);
     waited.then_some(Step::RetryPods { now_ms })

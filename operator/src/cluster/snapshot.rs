@@ -1,4 +1,6 @@
-//! The observed state of a cluster's components: all that it owns besides the chain.
+//! The observed state of a cluster's components: all that it owns besides the chain, such as
+//! credentials, the archiver, the history reader and the backup schedule. The observe stage fills
+//! it, and the components' plan and status read it.
 //!
 //! Each read fails on its own, so that an unreadable CronJob delays no revocation. What was not
 //! read is an error, never an absent object: a plan would replace an absent key.
@@ -24,7 +26,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 /// The result of a read, with its error as a condition shows it.
 pub(crate) type Read<T> = Result<T, Failure>;
-/// Settings of a cluster, by the action in `creto.admin` that records a change of them.
+/// A cluster's settings, by the action that records a change of them in the topic `creto.admin`.
 pub(crate) type RecordedSettings = BTreeMap<&'static str, Value>;
 /// The names of the cluster's pods on each lost Node.
 pub(crate) type LostHosts = BTreeMap<String, Vec<String>>;
@@ -32,18 +34,18 @@ pub(crate) type LostHosts = BTreeMap<String, Vec<String>>;
 /// The checks that are due in a reconcile, and what they know from earlier ones.
 #[derive(Default)]
 pub(crate) struct DueChecks {
-    /// Nodes, certificate, tokens and recovery file.
+    /// Whether to check the Nodes, the certificate, the tokens and the recovery file.
     pub(crate) credentials: bool,
-    /// The archiver and the history reader.
+    /// Whether to check the archiver and the history reader.
     pub(crate) archive: bool,
-    /// The schedule, the pruning watermark and `creto.admin`.
+    /// Whether to check the schedule, the pruning watermark and `creto.admin`.
     pub(crate) backups: bool,
     pub(crate) ledger_search: bool,
-    /// The inherited metadata of existing objects.
+    /// Whether to check the inherited metadata of existing objects.
     pub(crate) metadata: bool,
     /// `status.archive.destinations`, which may not be written yet.
     pub(crate) destinations: Vec<Destination>,
-    /// The settings that `creto.admin` has.
+    /// The settings that are recorded in `creto.admin`.
     pub(crate) recorded: RecordedSettings,
 }
 
@@ -69,16 +71,16 @@ pub(crate) struct Snapshot {
     pub(crate) unapplied: Option<Read<Vec<(Kind, ObjectMeta)>>>,
 }
 
-/// The Jobs of the CronJob.
+/// The state of the CronJob that schedules backups.
 #[derive(Default)]
 pub(crate) struct ScheduleRuns {
-    /// The newest first.
+    /// The CronJob's Jobs, newest first.
     pub(crate) jobs: Vec<ObservedJob>,
     /// Why the CronJob cannot create another one.
     pub(crate) create_failure: Option<String>,
 }
 
-/// The value of a read that has to have succeeded.
+/// Returns the value of a read, or an error if the read failed or was not made.
 pub(crate) fn require<T>(read: Option<&Read<T>>) -> Result<&T> {
     read.context("an object was not read; retrying")?
         .as_ref()
@@ -98,14 +100,14 @@ impl Snapshot {
         require(self.backups.as_ref())
     }
 
-    /// The pods that have all of `labels`.
+    /// Returns the pods that have all of `labels`.
     pub(crate) fn pods(&self, labels: &BTreeMap<String, String>) -> Result<Vec<&Pod>> {
         let matches =
             |pod: &&Pod| labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value));
         Ok(require(self.pods.as_ref())?.iter().filter(matches).collect())
     }
 
-    /// The response of a running pod, which is `None` if its image has no such route.
+    /// Parses the response of a running pod. Returns `None` if its image has no such route.
     pub(crate) fn report<T: DeserializeOwned>(
         &self,
         pod: &Pod,
@@ -115,20 +117,21 @@ impl Snapshot {
         Ok(response.as_ref().map(T::deserialize).transpose()?)
     }
 
-    /// A secret random value. Each `purpose` gets an independent one.
+    /// Derives a secret random value. Each `purpose` gets an independent one.
     pub(crate) fn random(&self, purpose: &str) -> Hash {
         Hash::of_bytes(&[&self.entropy, purpose.as_bytes()].concat())
     }
 }
 
-/// The text under `key`, which is empty if the Secret or the key is missing.
+/// Returns the text under `key`, which is empty if the Secret or the key is missing.
 pub(crate) fn text(secret: Option<&Secret>, key: &str) -> String {
     let value = secret.and_then(|secret| secret.data.as_ref()?.get(key));
     value.map(|value| String::from_utf8_lossy(&value.0).into_owned()).unwrap_or_default()
 }
 
+/// Returns a pod's IP address, if its phase is Running.
 pub(crate) fn running_ip(pod: &Pod) -> Option<IpAddr> {
-    let status = pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Running"))?;
+    let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Running"))?;
     status.pod_ip.as_ref()?.parse().ok()
 }
 

@@ -1,4 +1,13 @@
-//! The input of one pass: [`crate::cluster::observe`] fills it, and the pure functions read it.
+//! The input of one reconcile: [`crate::cluster::observe`] fills it, and the plan and the status
+//! read it. Nothing here does I/O.
+//!
+//! A chain starts with its genesis, a signed document that names the first validators; creating it
+//! is the bootstrap. Each change of the validators (a reconfiguration) is signed with the admin key
+//! and begins a new epoch. An epoch is proven once its signatures are verified from the genesis on.
+//! A chain may have several owners, each of whom runs some of its validators.
+//!
+//! Nodes may lie, so a fact about the chain is believed only if `w` of them report it. `w` is the
+//! weak quorum: so many validators that one of them is honest.
 
 use crate::{
     failure::Failure,
@@ -25,23 +34,25 @@ use std::{
     sync::Arc,
 };
 
-/// A smaller difference between the operator's clock and the nodes' decides nothing.
+/// The operator's clock is reported as wrong only if it differs from the nodes' by more than this.
 const CLOCK_OFF_MS: u64 = 5_000;
 
-/// The input of one pass.
+/// All that one reconcile has observed of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
     /// The validated cluster.
     pub cluster: Cluster,
-    /// The admin key's Secret.
+    /// The state of the admin key's Secret.
     pub admin_key: AdminKey,
-    /// The fingerprint of the control key, if there is one, or why its Secret cannot be used.
+    /// The fingerprint of the control key, with which the operator authenticates to the nodes, or
+    /// why its Secret cannot be used.
     pub control_key: Result<Option<Hash>, String>,
-    /// Whether the Secret of the control key is about to go. No other one can be made before that.
+    /// Whether the control key's Secret is terminating. No other one can be created until it is
+    /// gone.
     pub control_key_terminating: bool,
     /// The fingerprint of the gateway's key, if there is one that can be used.
     pub gateway_key: Option<Hash>,
-    /// The genesis' ConfigMap.
+    /// The state of the genesis ConfigMap.
     pub genesis: GenesisConfigMap,
     /// The restore request that is recorded on the genesis.
     pub restored_from: Option<String>,
@@ -57,11 +68,11 @@ pub struct ClusterView {
     pub recovery_backup: Option<CretoBackupStatus>,
     /// The files of the chain's owners, if there are several.
     pub ceremony: Ceremony,
-    /// The newest epoch that is proven, once the chain is born.
+    /// The newest proven epoch, once the chain is bootstrapped.
     pub epoch: Option<Arc<ProvenEpoch>>,
-    /// Volume claims with names of this cluster.
+    /// The volume claims that have the names of this cluster's volumes, by ordinal.
     pub volumes: BTreeMap<usize, Volume>,
-    /// The objects that stand under the names of ours.
+    /// The existing objects that have the names of this cluster's objects, whoever owns them.
     pub live: BTreeMap<Key, Value>,
     /// The APIs of optional objects that the API server has, among those that the spec needs.
     pub apis: BTreeSet<&'static str>,
@@ -69,14 +80,14 @@ pub struct ClusterView {
     pub pods: BTreeMap<usize, Pod>,
     /// Pods that have the nodes' labels but are not nodes of this cluster.
     pub foreign_pods: Vec<ForeignPod>,
-    /// Why the API server lets the StatefulSet create no pods, in its own words: a quota, a missing
-    /// PriorityClass, an admission policy.
+    /// The API server's message if it rejects the StatefulSet's pods, for example because of a
+    /// quota, a missing PriorityClass or an admission policy.
     pub pods_refused: Option<String>,
-    /// Why a pod of the gateway is not ready, as Kubernetes tells it.
+    /// Why a pod of the gateway is not ready, according to Kubernetes.
     pub gateway_failure: Option<String>,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
-    /// The gateways and backup pods that may not support protocol 4, while that is asked for.
+    /// The gateway and backup pods that may not support protocol 4, while that upgrade is pending.
     pub before_protocol_4: Vec<String>,
     /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node
     /// without a zone. It is read only if [`Self::is_sized_for_zones`].
@@ -85,63 +96,64 @@ pub struct ClusterView {
     pub lacks_zones: bool,
     /// The storage class that the spec names, if it is known not to exist.
     pub missing_class: Option<String>,
-    /// Whether the last order failed, so that none is in force, and is given again later.
+    /// Whether the last reconfiguration failed, so that none is in force. It is retried later.
     pub reconfiguration_failed: bool,
-    /// The nodes' answers in this pass, by ordinal. A pod without address has no entry.
+    /// The nodes' responses in this reconcile, by ordinal. A pod without an address has no entry.
     pub reports: BTreeMap<usize, Report>,
     /// The nodes' reports of their volumes, by ordinal.
     pub storage: BTreeMap<usize, StorageStatus>,
-    /// The older records of each node that responded.
+    /// Which older records each node holds, by ordinal, for the nodes that responded.
     pub histories: BTreeMap<usize, cretoai_roster::report::History>,
-    /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
+    /// The time from the start of the poll to its last response, by the operator's clock, in Unix
+    /// milliseconds.
     pub polled_ms: Range<u64>,
 }
 
-/// The Secret with the admin key.
+/// The state of the Secret with the admin key. The Secrets of the other keys are parsed into this
+/// type too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminKey {
-    /// There is none.
+    /// The Secret does not exist.
     Missing,
-    /// It belongs to an earlier CretoCluster and is about to go.
+    /// The Secret is being deleted, or belongs to an earlier CretoCluster and is about to be.
     Terminating,
-    /// It holds no key; the sentence says why.
+    /// The Secret holds no key, for the given reason.
     Unreadable(String),
-    /// It is there.
+    /// The key is usable.
     Present {
         /// The public key that follows from the seed.
         key: PublicKey,
-        /// UID of the CretoCluster that it was made for. If the user brings the key, that is the
-        /// present one.
+        /// UID of the CretoCluster that the key was created for. If the user supplies the key, that
+        /// is the current one.
         created_for: Option<String>,
-        /// Whether it goes with this CretoCluster.
+        /// Whether the Secret is deleted with this CretoCluster.
         owned: bool,
     },
 }
 
-/// The ConfigMap with the genesis.
+/// The state of the ConfigMap with the genesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GenesisConfigMap {
-    /// There is none.
+    /// The ConfigMap does not exist.
     Missing,
-    /// It belongs to an earlier CretoCluster and is about to go.
+    /// The ConfigMap is being deleted, or belongs to an earlier CretoCluster and is about to be.
     Terminating,
-    /// It holds no genesis that verifies; the sentence says why.
+    /// The ConfigMap holds no genesis that verifies, for the given reason.
     Unreadable(String),
-    /// The key that it names as admin signed it.
+    /// There is a genesis, signed by the admins that it names.
     Present {
         /// The genesis.
         genesis: Arc<SignedGenesis>,
-        /// Whether the ConfigMap is there. If it is not, a node of the living chain gave the
-        /// genesis.
+        /// Whether the ConfigMap exists. If not, a node of the running chain supplied the genesis.
         stored: bool,
-        /// UID of the CretoCluster that it was made for.
+        /// UID of the CretoCluster that the genesis was created for.
         created_for: String,
-        /// Whether it goes with this CretoCluster.
+        /// Whether the ConfigMap is deleted with this CretoCluster.
         owned: bool,
         /// The ordinals of the pods that were validators when the epoch changed last, if it ever
         /// did.
         validators: Option<BTreeSet<usize>>,
-        /// The image that all nodes ran last, if that was noted.
+        /// The image that all nodes ran last, if that was recorded.
         image: Option<String>,
     },
 }
@@ -151,85 +163,84 @@ pub enum GenesisConfigMap {
 pub struct Ceremony {
     /// The validators and the admin key of each owner.
     pub offers: Vec<Offer>,
-    /// Signatures of admins under the genesis or under orders. Some may belong to an earlier genesis
-    /// or order.
+    /// The admins' signatures of the genesis or of reconfigurations. Some may belong to an earlier
+    /// one.
     pub signatures: AdminSignatures,
-    /// The consents of other keys that orders concern.
+    /// The consents of the other keys that reconfigurations concern.
     pub consents: Vec<Signature>,
-    /// Geneses of living chains, for an owner who joins. None of them is verified.
+    /// Geneses of running chains, for an owner who joins. None of them is verified.
     pub geneses: Vec<Arc<SignedGenesis>>,
-    /// Orders to change the validators or the owners, by the name of the file. One may be this
-    /// owner's.
+    /// Proposed changes of the validators or the owners, by file name. One may be this owner's.
     pub orders: BTreeMap<String, SignedReconfig>,
     /// The names of files that hold none of the above.
     pub unreadable: Vec<String>,
 }
 
-/// A volume claim.
+/// The PersistentVolumeClaim of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// Its StorageClass.
+    /// The claim's StorageClass.
     pub class: Option<String>,
-    /// Its name.
+    /// The claim's name.
     pub name: String,
-    /// Its UID.
+    /// The claim's UID.
     pub uid: String,
     /// UID of the chain's first CretoCluster, from the label that only our StatefulSets set.
     pub cluster_uid: Option<String>,
-    /// The size that it asks for.
+    /// The requested size.
     pub size: String,
-    /// Whether its volume is still smaller than that.
+    /// Whether the volume is still smaller than requested.
     pub awaiting_expansion: bool,
-    /// Since when its volume has grown and its file system has not, in Unix milliseconds.
+    /// Since when the volume has grown and its file system has not, in Unix milliseconds.
     pub resize_pending_ms: Option<u64>,
-    /// The size of its volume, if it has one.
+    /// The size of the bound volume, if there is one.
     pub capacity: Option<String>,
-    /// Whether there is no volume behind it yet. Often there is none until its pod has a host.
+    /// Whether the claim is not bound yet. Often it is not until its pod is scheduled.
     pub pending: bool,
-    /// Why it gets no volume although its pod waits for one, in the words of its newest Event.
+    /// Why the claim gets no volume although its pod waits for one, from its newest Event.
     pub provisioning_failure: Option<String>,
-    /// Whether it goes with this CretoCluster.
+    /// Whether the claim is deleted with this CretoCluster.
     pub owned: bool,
-    /// Whether it is about to go.
+    /// Whether the claim is being deleted, or is about to be.
     pub terminating: bool,
-    /// Whether its validator left the chain.
+    /// Whether the claim's validator has left the chain.
     pub retired: bool,
 }
 
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// Its annotation [`BASE_TEMPLATE`].
+    /// The value of the annotation [`BASE_TEMPLATE`].
     pub stamp: Option<String>,
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its UID: the precondition of everything that we do to it.
+    /// The pod's UID, which is the precondition of its eviction or deletion.
     pub uid: String,
-    /// Its address.
+    /// The pod's IP address, while its phase is Running.
     pub ip: Option<IpAddr>,
-    /// Revision of the template that it was made from.
+    /// The revision of the template that the pod was created from.
     pub revision: Option<String>,
-    /// Whether its container runs.
+    /// Whether the node's container runs.
     pub running: bool,
-    /// Whether the kubelet says that it is ready.
+    /// Whether the kubelet reports the pod as ready.
     pub ready: bool,
-    /// Whether it is being deleted.
+    /// Whether the pod is being deleted.
     pub terminating: bool,
-    /// When it should be gone, if it is being deleted, in Unix milliseconds.
+    /// When a terminating pod should be gone, in Unix milliseconds.
     pub deletion_deadline_ms: Option<u64>,
-    /// What keeps it although it is being deleted.
+    /// The finalizers, which keep a terminating pod from disappearing.
     pub finalizers: Vec<String>,
     /// The sequence at which a person allows its node to rejoin from a snapshot.
     pub rejoin_at: Option<u64>,
-    /// Its fault, as Kubernetes tells it.
+    /// Why the pod does not run, according to Kubernetes.
     pub failure: Option<String>,
-    /// When it was made, in Unix milliseconds.
+    /// When the pod was created, in Unix milliseconds.
     pub created_ms: Option<u64>,
-    /// Since when it is ready, in Unix milliseconds.
+    /// Since when the pod is ready, in Unix milliseconds.
     pub ready_since_ms: Option<u64>,
-    /// How often its container was started again.
+    /// How often the node's container was restarted.
     pub restarts: u32,
-    /// The host that it runs on.
+    /// The Kubernetes Node that the pod is scheduled on.
     pub host: Option<String>,
     /// The zone of that host, if it has one and the operator may read it.
     pub zone: Option<String>,
@@ -240,41 +251,41 @@ pub struct Pod {
 /// A pod that has the nodes' labels but is not a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignPod {
-    /// Its name.
+    /// The pod's name.
     pub name: String,
     /// Whether the PodDisruptionBudget counts it as healthy.
     pub in_budget: bool,
 }
 
-/// A node's answer.
+/// The result of polling one node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
-    /// Before birth: who it is, checked against the API server.
+    /// Before the bootstrap: the node's identity, checked against the API server.
     Attested(Attested),
-    /// After birth: how it is. It proved the key that the chain names for it.
+    /// After the bootstrap: the status of a node that proved the key that the chain names for it.
     Status(Box<NodeStatus>),
-    /// After birth: a node whose key is no validator's. It was attested as before birth.
+    /// After the bootstrap: an attested node whose key is no validator's.
     JoiningNode(Box<JoiningNode>),
-    /// No answer in time, or none that can be judged yet; the sentence says what happened.
+    /// There was no response in time, or none that can be evaluated yet, for the given reason.
     Silent(String),
-    /// An answer that cannot be judged, because the review of the pod's token has failed.
+    /// The response cannot be evaluated, because the TokenReview request has failed.
     Unreviewed(Failure),
-    /// Its pod refused the connection; the sentence says how.
+    /// The pod refused the connection, with the given error.
     NotServing(String),
-    /// An answer that proves that it is not who it should be; the sentence says how.
+    /// The response proves that the node is not the expected one, for the given reason.
     Refused(String),
 }
 
-/// A node that is to become a validator, or to take the place of one that lost its volume.
+/// A node that is to become a validator, or to replace one that lost its volume.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoiningNode {
-    /// Its key, proven in this pass.
+    /// The node's key, proven in this reconcile.
     pub key: PublicKey,
-    /// How it is.
+    /// The status that the node reports.
     pub status: NodeStatus,
 }
 
-/// A node's measurements.
+/// A node's preflight measurements, taken before the bootstrap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measurements {
     /// The median time of a synced write to its volume, in milliseconds.
@@ -286,18 +297,18 @@ pub struct Measurements {
     pub datagrams: BTreeMap<usize, u16>,
 }
 
-/// A node's identity, proven in this pass.
+/// A node's identity, proven in this reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attested {
-    /// Its key.
+    /// The node's key.
     pub key: PublicKey,
-    /// The proof that goes into the genesis.
+    /// The node's proof that it holds the key, which goes into the genesis.
     pub possession: Signature,
-    /// The chain that its volume holds.
+    /// The chain that the node's volume holds, if any.
     pub chain_id: Option<String>,
-    /// Its version.
+    /// The release that the node runs.
     pub version: String,
-    /// Its measurements, if it made any.
+    /// The node's measurements, if it took any.
     pub measured: Option<Measurements>,
 }
 
@@ -310,15 +321,17 @@ impl ClusterView {
         let Some((base, revision)) = set.annotation(BASE_TEMPLATE).zip(set.revision()) else {
             return;
         };
-        let (base, revision) = (base.to_owned(), revision.to_owned());
+        let base = base.to_owned();
+        let revision = revision.to_owned();
+
         let stamped = self.pods.values_mut().filter(|pod| pod.stamp == Some(pod.stamp_for(&base)));
         for pod in stamped.filter(|pod| !pod.is_unschedulable) {
             pod.revision = Some(revision.clone());
         }
     }
 
-    /// Whether the ledger is meant to survive the loss of a zone, and leaves the spread of its pods
-    /// to the operator.
+    /// Returns true if the ledger is meant to survive the loss of a zone, and leaves the spread of
+    /// its pods to the operator.
     ///
     /// That takes six validators under protocol 4. Volumes are placed before the genesis exists, so
     /// a new chain counts as one of protocol 4 unless it is pinned.
@@ -327,44 +340,50 @@ impl ClusterView {
         let Cluster { spec, status, replicas, protocol: pinned, .. } = &self.cluster;
         let protocol =
             if status.bootstrapped { self.protocol() } else { pinned.or(Some(PROTOCOL_4)) };
-        let is_asked_for = spec.zones >= Some(2) || *pinned >= Some(PROTOCOL_4);
+        let is_requested = spec.zones >= Some(2) || *pinned >= Some(PROTOCOL_4);
         spec.topology_spread_constraints.is_empty()
-            && (is_asked_for || (*replicas >= 6 && protocol >= Some(PROTOCOL_4)))
+            && (is_requested || (*replicas >= 6 && protocol >= Some(PROTOCOL_4)))
     }
 
-    /// The image that the nodes of the living chain ran last, and not one that somebody wrote into
-    /// the template. Before birth no node ran the one in the template.
+    /// Returns the image that the nodes of the running chain ran last, in preference to one that
+    /// somebody wrote into the template. Returns `None` before the bootstrap.
     #[must_use]
     pub fn running_image(&self) -> Option<&str> {
-        let GenesisConfigMap::Present { image: noted, .. } = &self.genesis else { return None };
-        let known = self.cluster.status.image.as_deref().or(noted.as_deref());
+        let GenesisConfigMap::Present { image: recorded, .. } = &self.genesis else { return None };
+        let known = self.cluster.status.image.as_deref().or(recorded.as_deref());
         known.or_else(|| self.stateful_set()?.image())
     }
 
-    /// The chain's protocol version. The status knows it while no node proves the newest epoch.
+    /// Returns the chain's protocol version. The last status supplies it while the newest epoch is
+    /// not confirmed.
     #[must_use]
     pub fn protocol(&self) -> Option<u32> {
-        let known = self.cluster.status.protocol_version.and_then(|it| u32::try_from(it).ok());
+        let known =
+            self.cluster.status.protocol_version.and_then(|version| u32::try_from(version).ok());
         let proven = self.epoch.as_ref().filter(|_| self.confirms_epoch(false));
         known.max(proven.map(|epoch| epoch.validators.protocol))
     }
 
-    /// The newest protocol version that the validator in this pod supports. It reports none before
-    /// it has opened its store.
+    /// Returns the newest protocol version that the validator in this pod supports. A node reports
+    /// none before it has opened its store.
     #[must_use]
     pub fn supported_protocol(&self, ordinal: usize) -> Option<u32> {
         let Report::Status(status) = self.reports.get(&ordinal)? else { return None };
         (status.role != Role::Waiting).then(|| status.protocol.unwrap_or(1))
     }
 
-    /// The ordinals of the pods that are validators, as far as is known: those of the genesis until
-    /// the nodes, or a note on the genesis, tell a later epoch. Before birth those of the spec.
+    /// Returns the ordinals of the pods that are validators, as far as is known.
+    ///
+    /// These are the validators of the genesis, until the nodes prove a later epoch or an
+    /// annotation on the genesis records one. Before the bootstrap, they are the pods that the spec
+    /// asks for.
     #[must_use]
     pub fn validators(&self) -> BTreeSet<usize> {
-        let GenesisConfigMap::Present { genesis, validators: noted, .. } = &self.genesis else {
+        let GenesisConfigMap::Present { genesis, validators: recorded, .. } = &self.genesis else {
             return (0..self.cluster.replicas).collect();
         };
         let later = self.epoch.as_ref().filter(|epoch| epoch.validators.epoch.0 > 0);
+
         // Members of other owners have no pods here, and so no ordinal.
         let ordinal = |name: &str| self.cluster.names.ordinal(name);
         let proven = later.map(|epoch| {
@@ -372,30 +391,34 @@ impl ClusterView {
         });
         let members = &genesis.genesis.members;
         let of_genesis = || members.iter().filter_map(|member| ordinal(&member.name)).collect();
-        let noted = noted.clone();
-        let known = if self.lacks_epochs() { noted.or(proven) } else { proven.or(noted) };
+
+        let recorded = recorded.clone();
+        let known = if self.lacks_epochs() { recorded.or(proven) } else { proven.or(recorded) };
         known.unwrap_or_else(of_genesis)
     }
 
-    /// Whether the status tells of a later epoch than the newest one that a node has proven to this
-    /// operator. The validators, their keys and the admins may then be others than it knows.
+    /// Returns true if the status names a later epoch than any that a node has proven to this
+    /// operator. The validators, their keys and the admins may then differ from those that it
+    /// knows.
     #[must_use]
     pub fn lacks_epochs(&self) -> bool {
-        let told = self.cluster.status.epoch.and_then(|epoch| u64::try_from(epoch).ok());
+        let in_status = self.cluster.status.epoch.and_then(|epoch| u64::try_from(epoch).ok());
         let proven = self.epoch.as_ref().map_or(0, |epoch| epoch.validators.epoch.0);
-        told.is_some_and(|told| told > proven)
+        in_status.is_some_and(|in_status| in_status > proven)
     }
 
-    /// Whether a pod that nobody ends yet has a volume that would be gone with it, because the claim
-    /// is being deleted.
+    /// Returns true if a pod is not terminating yet, but its claim is. Ending the pod would then
+    /// destroy its volume.
     #[must_use]
     pub fn loses_volume(&self, ordinal: usize) -> bool {
         self.volumes.get(&ordinal).is_some_and(|volume| volume.terminating)
             && self.pods.get(&ordinal).is_some_and(|pod| !pod.terminating)
     }
 
-    /// How many of these validators a decision needs. Those that are no pods here are in the epoch
-    /// alone.
+    /// Returns the quorum sizes of the chain.
+    ///
+    /// Validators that are no pods here are known only from the epoch, so a chain that has any
+    /// takes its quorum from there.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
         let is_pod = |name: &str| self.cluster.names.ordinal(name).is_some();
@@ -405,8 +428,10 @@ impl ClusterView {
         };
         let is_known =
             |epoch: &&Arc<ProvenEpoch>| epoch.validators.epoch.0 > 0 && !self.lacks_epochs();
+
         let proven = self.epoch.as_ref().map(|epoch| epoch.validators.protocol);
         let protocol = self.protocol().max(proven).unwrap_or(GENESIS_PROTOCOL);
+
         let epoch = self.epoch.as_ref().filter(|epoch| is_shared(epoch) || is_known(epoch));
         epoch.map_or_else(
             || Quorum::of_protocol(self.validators().len(), FaultModel::Byzantine, protocol),
@@ -414,18 +439,20 @@ impl ClusterView {
         )
     }
 
-    /// Whether a key is or was a validator's or an admin's. The chain never takes it again.
+    /// Returns true if a key is or was a validator's or an admin's. The chain never accepts it
+    /// again.
     #[must_use]
     pub fn is_key_used(&self, key: &PublicKey) -> bool {
         self.epoch.as_ref().is_some_and(|epoch| epoch.used.contains(&key.fingerprint()))
     }
 
-    /// Whether `w` validators report the epoch that is proven, so that no later one is hidden from
-    /// us; and, with `stable`, a stable checkpoint of it.
+    /// Returns true if `w` validators report the proven epoch, so that no later one is hidden from
+    /// the operator. With `stable`, they must also report a stable checkpoint in that epoch.
     #[must_use]
     pub fn confirms_epoch(&self, stable: bool) -> bool {
         let Some(epoch) = &self.epoch else { return false };
         let number = epoch.validators.epoch.0;
+
         let confirms = |report: &&Report| match report {
             Report::Status(status) => {
                 status.epoch == number
@@ -436,14 +463,14 @@ impl ClusterView {
         self.reports.values().filter(confirms).count() >= self.needed(&epoch.validators)
     }
 
-    /// How many nodes have to say something so that it is believed.
+    /// Returns how many nodes have to report a fact for it to be believed.
     #[must_use]
     pub fn needed(&self, validators: &Validators) -> usize {
         roster::needed(validators, |name| self.cluster.names.ordinal(name).is_some())
     }
 
-    /// For how many milliseconds payloads have waited at `w` validators, of which none had an outcome
-    /// for its clients.
+    /// Returns for how many milliseconds `w` validators have had payloads waiting, without an
+    /// outcome for any of their clients.
     #[must_use]
     pub fn waiting_ms(&self) -> u64 {
         let Some(epoch) = &self.epoch else { return 0 };
@@ -451,10 +478,11 @@ impl ClusterView {
             Report::Status(status) => Some(status.waiting_ms),
             _ => None,
         });
+
         believed(waits, self.needed(&epoch.validators)).unwrap_or_default()
     }
 
-    /// How far chain time is ahead of the clocks of `w` validators, in milliseconds.
+    /// Returns how far chain time is ahead of the clocks of `w` validators, in milliseconds.
     #[must_use]
     pub fn time_ahead_ms(&self) -> u64 {
         let Some(epoch) = &self.epoch else { return 0 };
@@ -462,11 +490,12 @@ impl ClusterView {
             Report::Status(status) => Some(status.time_ms.saturating_sub(status.clock_ms?)),
             _ => None,
         });
+
         believed(leads, self.needed(&epoch.validators)).unwrap_or_default()
     }
 
-    /// The fault of the operator's clock, if `w` validators say a time that it never was while
-    /// they answered.
+    /// Returns a message if the operator's clock is wrong: `w` validators report a time that is
+    /// well outside the interval of the poll.
     #[must_use]
     pub fn clock_fault(&self) -> Option<String> {
         let needed = self.needed(&self.epoch.as_ref()?.validators);
@@ -475,14 +504,16 @@ impl ClusterView {
             _ => None,
         });
         let clocks: Vec<u64> = clocks.collect();
+
         let Range { start, end } = self.polled_ms;
         let behind_ms = believed(clocks.iter().map(|clock| clock.saturating_sub(end)), needed)?;
         let ahead_ms = believed(clocks.iter().map(|clock| start.saturating_sub(*clock)), needed)?;
-        let way = if behind_ms > ahead_ms { "behind" } else { "ahead of" };
+
+        let direction = if behind_ms > ahead_ms { "behind" } else { "ahead of" };
         let off_ms = behind_ms.max(ahead_ms);
         (off_ms > CLOCK_OFF_MS).then(|| {
             format!(
-                "the operator's clock is {} s {way} those of {needed} validators or more; \
+                "the operator's clock is {} s {direction} those of {needed} validators or more; \
                  synchronise the clocks of the hosts, because the operator counts by its own for \
                  how long a pod has been ready or absent",
                 off_ms / 1_000
@@ -490,15 +521,16 @@ impl ClusterView {
         })
     }
 
-    /// The names of volume claims that somebody else made, by ordinal. New pods would get them
-    /// because of their names, and write to their volumes.
+    /// Returns the names of the volume claims that somebody else created, by ordinal. New pods
+    /// would get them because of their names, and write to their volumes.
     #[must_use]
     pub fn foreign_claims(&self) -> BTreeMap<usize, &str> {
-        // The claim of a validator may have been put back by hand.
+        // The claim of a validator may have been recreated manually.
         let validators = match self.genesis {
             GenesisConfigMap::Present { .. } => self.validators(),
             _ => BTreeSet::new(),
         };
+
         let foreign = self.volumes.iter().filter(|(ordinal, volume)| {
             let is_needed = **ordinal < self.cluster.replicas && !validators.contains(*ordinal);
             let is_ours = volume.cluster_uid.is_some() || volume.owned || volume.retired;
@@ -507,39 +539,46 @@ impl ClusterView {
         foreign.map(|(ordinal, volume)| (*ordinal, volume.name.as_str())).collect()
     }
 
-    /// How many pods there are to be: those that the spec asks for, up to the first one that would
-    /// get the volume of somebody else, and every validator. The pod of a validator that left stays
-    /// until the others have proven that they go on without it, and until its volume is marked.
+    /// Returns how many pods the StatefulSet should have.
+    ///
+    /// That covers every validator, and the pods that the spec asks for up to the first one that
+    /// would get a foreign volume. The pod of a validator that left stays until the others have
+    /// proven that they continue without it, and until its volume is marked as retired.
     #[must_use]
     pub fn pod_count(&self) -> usize {
-        let end =
+        let count_covering =
             |ordinals: &mut dyn Iterator<Item = usize>| ordinals.max().map_or(0, |top| top + 1);
         let foreign = self.foreign_claims();
-        let asked = foreign.first_key_value().map_or(self.cluster.replicas, |(first, _)| *first);
-        let needed = asked.max(end(&mut self.validators().into_iter()));
+        let requested =
+            foreign.first_key_value().map_or(self.cluster.replicas, |(first, _)| *first);
+        let needed = requested.max(count_covering(&mut self.validators().into_iter()));
+
         // Anybody may have scaled the StatefulSet.
         let live = self.stateful_set().and_then(StatefulSet::replicas).unwrap_or_default();
         let live = live.min(MAX_MEMBERS);
+
         if !matches!(self.genesis, GenesisConfigMap::Present { .. }) {
             return self.cluster.replicas;
         }
         let Some(epoch) = self.epoch.as_ref().filter(|_| self.confirms_epoch(false)) else {
             return needed.max(live);
         };
-        let marked = |ordinal: &usize| self.volumes.get(ordinal).is_none_or(|one| one.retired);
-        let held = |ordinal: &usize| !self.confirms_epoch(true) || !marked(ordinal);
+
+        let is_retired =
+            |ordinal: &usize| self.volumes.get(ordinal).is_none_or(|volume| volume.retired);
+        let must_stay = |ordinal: &usize| !self.confirms_epoch(true) || !is_retired(ordinal);
         let left = epoch.left.iter().filter_map(|name| self.cluster.names.ordinal(name));
-        needed.max(end(&mut left.filter(held)).min(live))
+        needed.max(count_covering(&mut left.filter(must_stay)).min(live))
     }
 
-    /// The revision that pods should have, once the StatefulSet controller has seen the newest
-    /// template.
+    /// Returns the revision that pods should have, once the StatefulSet controller has seen the
+    /// newest template.
     #[must_use]
     pub fn revision(&self) -> Option<&str> {
         self.stateful_set().and_then(StatefulSet::revision)
     }
 
-    /// The live StatefulSet, if it is this CretoCluster's.
+    /// Returns the live object with the name of this cluster's StatefulSet.
     #[must_use]
     pub fn stateful_set(&self) -> Option<StatefulSet<'_>> {
         let key = Key { kind: Kind::StatefulSet, name: self.cluster.names.cluster.clone() };
@@ -548,13 +587,14 @@ impl ClusterView {
 }
 
 impl Pod {
-    /// The value of [`BASE_TEMPLATE`]. With the UID in it, no edited template can supply it.
+    /// Returns this pod's value for [`BASE_TEMPLATE`]. It includes the UID, so that no edited
+    /// template can supply it.
     pub(crate) fn stamp_for(&self, base: &str) -> String {
         format!("{base}/{}", self.uid)
     }
 }
 
-/// Reads a live StatefulSet.
+/// Typed accessors for the JSON of a live StatefulSet.
 #[derive(Clone, Copy, Debug)]
 pub struct StatefulSet<'a>(&'a Value);
 
@@ -567,13 +607,14 @@ impl<'a> StatefulSet<'a> {
         self.0.pointer(pointer).and_then(Value::as_str)
     }
 
-    /// Its UID.
+    /// Returns the StatefulSet's UID.
     #[must_use]
     pub fn uid(self) -> Option<&'a str> {
         self.text("/metadata/uid")
     }
 
-    /// The image of the nodes in its template. Webhooks may put other containers before theirs.
+    /// Returns the nodes' image in the pod template. Webhooks may put other containers before
+    /// theirs.
     #[must_use]
     pub fn image(self) -> Option<&'a str> {
         let containers = self.0.pointer("/spec/template/spec/containers")?.as_array()?;
@@ -581,13 +622,14 @@ impl<'a> StatefulSet<'a> {
         node.get("image")?.as_str()
     }
 
-    /// One of its annotations.
+    /// Returns the value of one of the StatefulSet's annotations.
     #[must_use]
     pub fn annotation(self, key: &str) -> Option<&'a str> {
         self.0.get("metadata")?.get("annotations")?.get(key)?.as_str()
     }
 
-    /// When an operator changed it last, in Unix milliseconds. Its template is no newer.
+    /// Returns when an operator last wrote the StatefulSet, in Unix milliseconds. Its template is
+    /// no newer than that.
     #[must_use]
     pub fn changed_ms(self) -> Option<u64> {
         let writers = self.0.pointer("/metadata/managedFields")?.as_array()?.iter();
@@ -596,47 +638,49 @@ impl<'a> StatefulSet<'a> {
         u64::try_from(times.max()?.as_millisecond()).ok()
     }
 
-    /// How many pods it makes.
+    /// Returns `spec.replicas`.
     #[must_use]
     pub fn replicas(self) -> Option<usize> {
         usize::try_from(self.0.pointer("/spec/replicas")?.as_u64()?).ok()
     }
 
-    /// The hash of the configuration in its pod template.
+    /// Returns the hash of the configuration in the pod template.
     #[must_use]
     pub fn config(self) -> Option<&'a str> {
         self.0.pointer("/spec/template/metadata/annotations")?.get(CONFIG_HASH)?.as_str()
     }
 
-    /// Whether its pod template requires a spread over zones.
+    /// Returns true if the pod template requires a spread over zones.
     #[must_use]
     pub fn requires_zone_spread(self) -> bool {
         let constraints = self.0.pointer("/spec/template/spec/topologySpreadConstraints");
         let mut constraints = constraints.and_then(Value::as_array).into_iter().flatten();
-        constraints
-            .any(|it| it["topologyKey"] == ZONE && it["whenUnsatisfiable"] == "DoNotSchedule")
+        constraints.any(|constraint| {
+            constraint["topologyKey"] == ZONE && constraint["whenUnsatisfiable"] == "DoNotSchedule"
+        })
     }
 
-    /// The least number of zones that its pods wait for.
+    /// Returns the least number of zones that the pods wait for.
     #[must_use]
     pub fn min_zones(self) -> Option<i64> {
         let constraints = self.0.pointer("/spec/template/spec/topologySpreadConstraints")?;
-        let over_zones = constraints.as_array()?.iter().find(|one| one["topologyKey"] == ZONE)?;
+        let over_zones =
+            constraints.as_array()?.iter().find(|constraint| constraint["topologyKey"] == ZONE)?;
         over_zones["minDomains"].as_i64()
     }
 
-    /// The size in its claim template.
+    /// Returns the size in the claim template.
     #[must_use]
     pub fn claim_size(self) -> Option<&'a str> {
         self.text("/spec/volumeClaimTemplates/0/spec/resources/requests/storage")
     }
 
-    /// The revision that pods should have, once the StatefulSet controller has seen the newest
-    /// template.
+    /// Returns the revision that pods should have, once the StatefulSet controller has seen the
+    /// newest template.
     #[must_use]
     pub fn revision(self) -> Option<&'a str> {
-        let seen = self.0.pointer("/status/observedGeneration")?.as_i64()?;
+        let observed = self.0.pointer("/status/observedGeneration")?.as_i64()?;
         let newest = self.0.pointer("/metadata/generation")?.as_i64()?;
-        if seen >= newest { self.text("/status/updateRevision") } else { None }
+        if observed >= newest { self.text("/status/updateRevision") } else { None }
     }
 }

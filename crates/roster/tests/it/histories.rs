@@ -1,6 +1,8 @@
-//! Random histories of rollouts in a world that can fail: faults, drains, a second operator, bad
-//! templates. The world knows the truth, the budget only what it is shown; each planted breakage of
-//! a rule has to be caught.
+//! Simulates rollouts under random faults, drains, bad pod templates and a second operator.
+//!
+//! The simulated world knows the true state of each node, while the disruption budget sees only
+//! what a poll shows. Each decision of the budget is checked against the true state, and each
+//! planted bug (see `mutants`) has to be caught.
 //!
 //! `make suite NAME=histories` is the long form.
 
@@ -22,7 +24,7 @@ use std::{
 
 const TICK_MS: u64 = 2_000;
 const TICKS: u32 = 240;
-/// Ticks in which a healed world has to come to its end.
+/// The ticks within which the rollout has to finish, once the faults are healed.
 const LAST_TICKS: u32 = 1_500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +52,7 @@ enum Phase {
 struct Node {
     uid: u64,
     revision: usize,
-    made: u64,
+    created_ms: u64,
     phase: Phase,
     restarts: u32,
     terminating: Option<u64>,
@@ -59,8 +61,8 @@ struct Node {
     dead: bool,
     isolated: bool,
     unreachable: bool,
-    /// It looks behind between two answers, and votes.
-    looks_behind: bool,
+    /// The node seems to lag because of the time between two responses, but it votes.
+    seems_behind: bool,
     dissents: bool,
     suspected: bool,
 }
@@ -69,26 +71,26 @@ struct World {
     random: StdRng,
     roster: Roster,
     nodes: Vec<Node>,
-    /// Two that do not hear each other.
+    /// Two nodes that are not connected to each other.
     disconnected: Option<(usize, usize)>,
     templates: Vec<Template>,
-    /// When the newest template came.
+    /// When the newest template was applied.
     template_ms: u64,
-    /// Whether all was well when the newest template came.
+    /// Whether all nodes were healthy when the newest template was applied.
     clean_start: bool,
-    /// Voters that an operator took away for the newest template.
-    taken: Vec<(usize, u64)>,
+    /// The voters that an operator took down for the newest template, each with the time.
+    disrupted: Vec<(usize, u64)>,
     now: u64,
     head: u64,
     divided: bool,
     uids: u64,
-    // The operator's memory, which is the status.
+    // What the operator remembers in the status.
     absent_since: BTreeMap<NodeId, u64>,
-    /// When the first template since the last one that proved itself came.
+    /// When the run of unproven templates began.
     unproven_since: Option<u64>,
     known_head: u64,
     suspects: BTreeSet<NodeId>,
-    /// Those that contradicted the others when they were last heard.
+    /// The nodes that contradicted the others when they last responded.
     dissenters: BTreeSet<NodeId>,
     before: BTreeMap<NodeId, MemberObservation>,
     two_operators: bool,
@@ -112,10 +114,11 @@ impl World {
             quorum: Quorum::new(n, FaultModel::Byzantine),
             protocol: cretoai_types::PROTOCOL_3,
         };
+
         let node = |uid| Node {
             uid,
             revision: 0,
-            made: 0,
+            created_ms: 0,
             phase: Phase::Up(0),
             restarts: 0,
             terminating: None,
@@ -123,11 +126,12 @@ impl World {
             dead: false,
             isolated: false,
             unreachable: false,
-            looks_behind: false,
+            seems_behind: false,
             dissents: false,
             suspected: false,
         };
         let two_operators = random.random_bool(0.3);
+
         Self {
             random,
             roster,
@@ -136,7 +140,7 @@ impl World {
             templates: vec![Template::Good],
             template_ms: 0,
             clean_start: true,
-            taken: Vec::new(),
+            disrupted: Vec::new(),
             now: 1_000_000,
             head: 1_000,
             divided: false,
@@ -157,21 +161,22 @@ impl World {
         matches!(node.phase, Phase::Up(_)) && self.templates[node.revision] != Template::Hangs
     }
 
+    /// Returns true if the node has just started, and still checks what it signed before.
     fn checks(&self, at: usize) -> bool {
         matches!(self.nodes[at].phase, Phase::Up(since) if self.now - since < 4_000)
     }
 
-    /// Whether its votes reach the others.
+    /// Returns true if the node's votes reach the others.
     fn connected(&self, at: usize) -> bool {
         self.serves(at) && !self.checks(at) && !self.nodes[at].isolated
     }
 
-    /// Whether its template makes it contradict all others.
+    /// Returns true if the node's template makes it contradict all others.
     fn diverges(&self, at: usize) -> bool {
         self.templates[self.nodes[at].revision] == Template::Contradicts
     }
 
-    /// Whether an honest vote of it reaches the others.
+    /// Returns true if the node is honest, and its votes reach the others.
     fn votes(&self, at: usize) -> bool {
         let node = &self.nodes[at];
         self.connected(at) && !node.dissents && !node.suspected && !self.diverges(at)
@@ -187,14 +192,14 @@ impl World {
         self.connected(at) && peers >= self.roster.quorum.q
     }
 
-    /// Those of whom `which` is true and whom nobody ends, without `target`.
-    fn stay(&self, target: usize, which: impl Fn(usize) -> bool) -> usize {
+    /// Counts the nodes other than `target` that are not terminating and satisfy `predicate`.
+    fn stay(&self, target: usize, predicate: impl Fn(usize) -> bool) -> usize {
         (0..self.nodes.len())
-            .filter(|at| *at != target && self.nodes[*at].terminating.is_none() && which(*at))
+            .filter(|at| *at != target && self.nodes[*at].terminating.is_none() && predicate(*at))
             .count()
     }
 
-    /// How many honest voters that hear each other stay without `target`.
+    /// Counts the honest voters that stay connected to each other without `target`.
     fn stay_together(&self, target: usize) -> usize {
         let stays =
             |at: usize| at != target && self.nodes[at].terminating.is_none() && self.votes(at);
@@ -202,6 +207,7 @@ impl World {
         self.stay(target, |at| self.votes(at)) - usize::from(apart)
     }
 
+    /// Advances time: pods are recreated, start and crash, and the chain grows if it has a quorum.
     fn tick(&mut self) {
         self.now += TICK_MS;
         let newest = self.templates.len() - 1;
@@ -214,7 +220,7 @@ impl World {
                 *node = Node {
                     uid: self.uids,
                     revision: newest,
-                    made: now,
+                    created_ms: now,
                     phase: Phase::Starting(now + 4_000),
                     restarts: 0,
                     terminating: None,
@@ -223,6 +229,7 @@ impl World {
                 };
                 continue;
             }
+
             match node.phase {
                 _ if node.dead => node.phase = Phase::Starting(u64::MAX),
                 Phase::Starting(u64::MAX) => node.phase = Phase::Starting(now),
@@ -243,17 +250,19 @@ impl World {
                 Phase::Starting(_) => {}
             }
         }
+
         for at in 0..self.nodes.len() {
             let ready = self.is_ready(at);
             let since = self.nodes[at].ready_since;
             self.nodes[at].ready_since = ready.then(|| since.unwrap_or(self.now));
         }
+
         if (0..self.nodes.len()).filter(|at| self.votes(*at)).count() >= self.roster.quorum.q {
             self.head += 3;
         }
     }
 
-    /// Whether it reports the other chain.
+    /// Returns true if the node reports the other chain.
     fn lies(&self, at: usize) -> bool {
         self.nodes[at].dissents || (self.divided && at.is_multiple_of(2))
     }
@@ -268,16 +277,18 @@ impl World {
             "h".to_string()
         };
         let hash = |sequence: u64| format!("{chain}-{sequence}");
+
         let others = (0..self.nodes.len()).filter(|other| *other != at);
         let peers = others.map(|other| {
             let connected = self.is_connected_to(at, other);
             PeerConnection {
                 name: format!("prod-{other}"),
                 connected,
-                sequence: if node.looks_behind { self.head + 200 } else { self.head },
+                sequence: if node.seems_behind { self.head + 200 } else { self.head },
                 last_seen_ms: Some(if connected { 100 } else { 5_000 }),
             }
         });
+
         let suspects = self.roster.validators.iter().zip(&self.nodes);
         SelfReport {
             role: if self.checks(at) { Role::Checking } else { Role::Validator },
@@ -295,14 +306,15 @@ impl World {
             peers: peers.collect(),
             storage_low: false,
             history: Default::default(),
-            ready: self.is_ready(at) && !node.looks_behind,
+            ready: self.is_ready(at) && !node.seems_behind,
             waits_for: String::new(),
             version: "1".into(),
         }
     }
 
     fn observation(&self, at: usize) -> MemberObservation {
-        let (node, id) = (&self.nodes[at], self.roster.validators[at].id);
+        let node = &self.nodes[at];
+        let id = self.roster.validators[at].id;
         let up = matches!(node.phase, Phase::Up(_));
         let response = if !up {
             None
@@ -313,6 +325,7 @@ impl World {
         } else {
             Some(PollResponse::Report(Box::new(self.report(at))))
         };
+
         MemberObservation {
             last_history: Default::default(),
             pod: Some(PodFacts {
@@ -322,7 +335,7 @@ impl World {
                 deletion_deadline_ms: node.terminating,
                 failure: (!up && node.restarts > 0).then(|| "CrashLoopBackOff".to_string()),
                 newest: node.revision + 1 == self.templates.len(),
-                created_ms: Some(node.made),
+                created_ms: Some(node.created_ms),
                 template_ms: self.unproven_since.or(Some(self.template_ms)),
                 ready_since_ms: node.ready_since,
                 restarts: node.restarts,
@@ -334,8 +347,9 @@ impl World {
         }
     }
 
-    /// An operator's look, and those whose answers are no longer true.
-    fn look(&mut self) -> (Participation, Vec<usize>) {
+    /// Polls the nodes as an operator would. Also returns the nodes whose responses are out of
+    /// date.
+    fn poll(&mut self) -> (Participation, Vec<usize>) {
         let mut late = Vec::new();
         let mut observations = BTreeMap::new();
         for at in 0..self.nodes.len() {
@@ -350,6 +364,7 @@ impl World {
             }
             observations.insert(id, observation);
         }
+
         let participation = participation::evaluate(&self.roster, &observations);
         for member in &participation.members {
             if member.state.cannot_vote() {
@@ -368,6 +383,7 @@ impl World {
                 self.dissenters.remove(&member.id);
             }
         }
+
         self.unproven_since = self.budget(&participation).unproven_since();
         (participation, late)
     }
@@ -389,7 +405,7 @@ impl World {
         pairs.map(|(validator, _)| validator.id).collect()
     }
 
-    /// An operator's decision after a look, with the UID of the pod.
+    /// Decides which pod an operator removes after a poll.
     fn decide(
         &self,
         participation: &Participation,
@@ -399,14 +415,15 @@ impl World {
         let Ok(Some((id, allowance))) = rollout::next(&budget, &self.outdated()) else {
             return Ok(None);
         };
+
         let at = self.roster.validators.iter().position(|member| member.id == id).unwrap();
         if late.is_empty() {
             self.check_decision(&budget, at, allowance)?;
         }
-        Ok(Some(Removal { at, uid: self.nodes[at].uid, allowance, looked: self.now, late }))
+        Ok(Some(Removal { at, uid: self.nodes[at].uid, allowance, polled_ms: self.now, late }))
     }
 
-    /// Compares a decision with the truth that it was made from.
+    /// Checks a decision against the true state at the time of its poll.
     fn check_decision(
         &self,
         budget: &Budget<'_>,
@@ -418,29 +435,34 @@ impl World {
         if free && self.connected(at) && self.nodes[at].terminating.is_none() {
             return Err(format!("prod-{at} votes and was called free"));
         }
+
         if (0..self.nodes.len()).filter(|at| self.lies(*at)).count() >= needed {
             // A quorum reports this chain alike, and nobody can know another one.
             return Ok(());
         }
+
         let stay = self.stay_together(at);
         if allowance == Allowance::QuorumStays && stay < needed {
             return Err(format!("without prod-{at} only {stay} of {needed} honest voters stay"));
         }
-        // No operator can know of a contradiction that it never heard.
-        let unheard =
+
+        // No operator can know of a contradiction that was never reported to it.
+        let unreported =
             self.nodes[at].unreachable && !self.dissenters.contains(&self.roster.validators[at].id);
-        if (self.nodes[at].dissents || self.diverges(at)) && self.connected(at) && !unheard {
+        if (self.nodes[at].dissents || self.diverges(at)) && self.connected(at) && !unreported {
             return Err(format!("prod-{at} contradicts the others and was taken away"));
         }
+
         if self.divided && !free {
             return Err("a divided chain was rolled".to_string());
         }
+
         if allowance == Allowance::QuorumStays && !self.nodes[at].suspected {
             let outdated = self.outdated();
             let better = (0..self.nodes.len()).find(|other| {
                 let id = self.roster.validators[*other].id;
-                let (node, member) =
-                    (&self.nodes[*other], budget.participation.member(id).unwrap());
+                let node = &self.nodes[*other];
+                let member = budget.participation.member(id).unwrap();
                 node.suspected
                     && member.suspected
                     && node.terminating.is_none()
@@ -454,8 +476,8 @@ impl World {
         Ok(())
     }
 
-    /// An eviction, as the API server decides it: a pod that is not ready always goes, any other
-    /// only if as many ready pods stay as the PodDisruptionBudget asks.
+    /// Evicts a pod as the API server would: one that is not ready always goes, any other only if
+    /// as many ready pods stay as the PodDisruptionBudget requires.
     fn evict(&mut self, at: usize) -> bool {
         let ready = |at: usize| self.nodes[at].ready_since.is_some();
         let granted = !ready(at) || self.stay(at, ready) >= self.roster.quorum.q;
@@ -470,52 +492,62 @@ impl World {
         self.nodes[at].terminating.get_or_insert(self.now + after);
     }
 
-    /// Does what was decided, perhaps from an older look.
+    /// Executes a removal, which may have been decided from an older poll.
     fn remove(&mut self, removal: &Removal) -> Result<(), Failure> {
-        let Removal { at, uid, allowance, looked, ref late } = *removal;
+        let Removal { at, uid, allowance, polled_ms, ref late } = *removal;
         let node = &self.nodes[at];
         if node.uid != uid || node.terminating.is_some() {
             return Ok(());
         }
-        let (voted, ready) = (self.connected(at), node.ready_since.is_some());
-        // An older look cannot know who was cut off in this turn, nor can one in which both that
-        // member and enough of its peers answer as before. Until the next tick the probes do not
-        // know it either, by which the API server decides. It alone protects the quorum from the
-        // end of a member that seemed free, for which the others do not matter.
+
+        let voted = self.connected(at);
+        let ready = node.ready_since.is_some();
+
+        // An older poll cannot know who was cut off in this turn, nor can one in which both that
+        // member and enough of its peers respond as before. Until the next tick, the readiness
+        // probes by which the API server decides do not know it either. Only the API server
+        // protects the quorum from the removal of a member that seemed free, for which the others
+        // do not matter.
         let peers = self.roster.quorum.w.min(self.nodes.len() - 1);
-        let blind = looked != self.now || allowance == Allowance::Free;
+        let blind = polled_ms != self.now || allowance == Allowance::Free;
         let unknown = |at: usize| blind || late.contains(&at) && late.len() > peers;
         let is_new = |at: usize| unknown(at) && self.nodes[at].ready_since.is_some();
         let before = self.stay(usize::MAX, |at| self.connected(at) || is_new(at));
+
         let by_delete = matches!(allowance, Allowance::Pauses | Allowance::Accepted);
         if by_delete || node.ready_since.is_none() {
             self.end(at);
         } else if !self.evict(at) {
             return Ok(());
         }
+
         if !voted || !ready {
             return Ok(());
         }
-        let (after, needed) = (before - 1, self.roster.quorum.q);
+        let after = before - 1;
+        let needed = self.roster.quorum.q;
         if !by_delete && before >= needed && after < needed {
             return Err(format!("prod-{at} was taken away and {after} of {needed} voters stay"));
         }
+
         self.check_pace(at)?;
-        self.taken.push((at, self.now));
+        self.disrupted.push((at, self.now));
         Ok(())
     }
 
-    /// A voter goes: did the one before it come back for long enough?
+    /// Checks, as a voter goes, that the previous one has been back for long enough.
     fn check_pace(&self, at: usize) -> Result<(), Failure> {
         if self.two_operators {
             return Ok(());
         }
+
         let newest = self.templates.len() - 1;
         let holds = |node: &Node| {
             node.revision != newest
                 || node.ready_since.is_some_and(|since| self.now - since >= LEAST_MS)
         };
-        if let Some((last, time)) = self.taken.last().filter(|(last, _)| *last != at) {
+
+        if let Some((last, time)) = self.disrupted.last().filter(|(last, _)| *last != at) {
             let node = &self.nodes[*last];
             // A fault of its own is not that of a template that another one runs well.
             let proven = (0..self.nodes.len()).any(|other| {
@@ -527,7 +559,11 @@ impl World {
                 return Err(format!("prod-{at} went {} ms after prod-{last}", self.now - time));
             }
         }
-        if self.templates[newest] != Template::Good && self.clean_start && !self.taken.is_empty() {
+
+        if self.templates[newest] != Template::Good
+            && self.clean_start
+            && !self.disrupted.is_empty()
+        {
             return Err(format!(
                 "the bad template {:?} took a second voter",
                 self.templates[newest]
@@ -543,67 +579,85 @@ impl World {
             self.votes(at) && node.restarts == 0 && since >= LEAST_MS && node.terminating.is_none()
         });
         self.clean_start = all_settled && self.outdated().is_empty();
-        // No operator takes evidence away. A person deletes the pod with the correction.
+
+        // No operator removes evidence. A person deletes those pods along with the correction.
         let evidence: Vec<usize> = (0..self.nodes.len()).filter(|at| self.diverges(*at)).collect();
         evidence.into_iter().for_each(|at| self.end(at));
+
         self.templates.push(template);
         self.template_ms = self.now;
-        self.taken.clear();
+        self.disrupted.clear();
     }
 
-    fn faults(&mut self) {
+    fn inject_faults(&mut self) {
         let at = self.random.random_range(0..self.nodes.len());
         let many = self.nodes.len() > 4 && self.random.random_bool(0.3);
         let faulty = |node: &Node| {
             node.dead || node.isolated || node.dissents || node.suspected || node.unreachable
         };
-        let room = many || !self.nodes.iter().any(faulty);
-        let which = self.random.random_range(0..40);
+        let may_fail = many || !self.nodes.iter().any(faulty);
+
+        let fault = self.random.random_range(0..40);
         let node = &mut self.nodes[at];
-        match which {
-            0 if room => node.dead = true,
-            1 | 2 if room => node.isolated = true,
-            3 if room => node.unreachable = true,
-            4 if room => node.suspected = true,
-            // With fewer than four, one node's word is the chain's.
-            5 if room && self.roster.quorum.f > 0 => node.dissents = true,
-            6 | 7 => node.looks_behind = !node.looks_behind,
-            8..=11 => (node.dead, node.isolated, node.unreachable) = (false, false, false),
-            12 => (node.dissents, node.suspected) = (false, false),
+        match fault {
+            0 if may_fail => node.dead = true,
+            1 | 2 if may_fail => node.isolated = true,
+            3 if may_fail => node.unreachable = true,
+            4 if may_fail => node.suspected = true,
+            // With fewer than four, the report of one node is believed.
+            5 if may_fail && self.roster.quorum.f > 0 => node.dissents = true,
+            6 | 7 => node.seems_behind = !node.seems_behind,
+            8..=11 => {
+                node.dead = false;
+                node.isolated = false;
+                node.unreachable = false;
+            }
+            12 => {
+                node.dissents = false;
+                node.suspected = false;
+            }
             13 => {
                 self.evict(at);
             }
             14 if self.roster.quorum.f > 0 => self.divided = self.random.random_bool(0.3),
-            15 | 16 if room && at > 0 => self.disconnected = Some((at - 1, at)),
+            15 | 16 if may_fail && at > 0 => self.disconnected = Some((at - 1, at)),
             17 => self.disconnected = None,
             _ => {}
         }
     }
 
     fn heal(&mut self) {
-        (self.divided, self.disconnected) = (false, None);
+        self.divided = false;
+        self.disconnected = None;
+
         // A dead and a suspected one may stay for good: the others go on as far as they can.
         let stays = self.random.random_range(0..self.nodes.len() * 2);
         for (at, node) in self.nodes.iter_mut().enumerate() {
-            (node.isolated, node.unreachable, node.looks_behind) = (false, false, false);
+            node.isolated = false;
+            node.unreachable = false;
+            node.seems_behind = false;
             node.dissents = false;
             if at != stays {
-                (node.dead, node.suspected) = (false, false);
+                node.dead = false;
+                node.suspected = false;
             }
         }
     }
 
+    /// Runs one reconcile. `other` holds the delayed decision of the second operator.
     fn turn(&mut self, other: &mut Option<Removal>) -> Result<(), Failure> {
-        let (participation, late) = self.look();
+        let (participation, late) = self.poll();
         let removal = self.decide(&participation, late)?;
+
         if let Some(old) = other.take().filter(|_| self.two_operators) {
             self.remove(&old)?;
         }
         if self.two_operators && self.random.random_bool(0.5) {
             // The other operator acts in the next turn, from what it sees now.
-            let (participation, late) = self.look();
+            let (participation, late) = self.poll();
             *other = self.decide(&participation, late)?;
         }
+
         if let Some(removal) = removal {
             self.remove(&removal)?;
         }
@@ -618,20 +672,22 @@ struct Removal {
     at: usize,
     uid: u64,
     allowance: Allowance,
-    /// When the operator looked.
-    looked: u64,
-    /// Those whose answers were no longer true then.
+    /// When the operator polled.
+    polled_ms: u64,
+    /// The nodes whose responses were out of date in that poll.
     late: Vec<usize>,
 }
 
+/// Runs one random history, then heals the faults and checks that the rollout finishes.
 fn live_through(seed: u64) -> Result<(), Failure> {
     let n = [4, 7, 3, 4, 1, 10, 5, 6][usize::try_from(seed % 8).unwrap()];
     let mut world = World::new(seed, n);
     let mut other = None;
     let calm = world.random.random_bool(0.3);
+
     for tick in 0..TICKS {
         if !calm && tick > 10 {
-            world.faults();
+            world.inject_faults();
         }
         if tick % 40 == 20 || world.random.random_bool(0.01) {
             let template = match world.random.random_range(0..8) {
@@ -648,6 +704,7 @@ fn live_through(seed: u64) -> Result<(), Failure> {
         world.turn(&mut other)?;
         world.tick();
     }
+
     world.heal();
     world.change_template(Template::Good);
     for tick in 0..LAST_TICKS {
@@ -660,7 +717,8 @@ fn live_through(seed: u64) -> Result<(), Failure> {
         let dead = tick > LAST_TICKS / 2 && world.nodes.iter().any(|node| node.dead);
         world.accepted = world.roster.quorum.f > 0 && (trusted <= world.roster.quorum.q || dead);
     }
-    let (participation, _) = world.look();
+
+    let (participation, _) = world.poll();
     let denial = rollout::next(&world.budget(&participation), &world.outdated());
     // With a chain that tolerates nobody, one that is away for good stops everything.
     let hopeless =
@@ -686,10 +744,11 @@ fn own_steps_leave_a_quorum_of_trusted_voters_and_end_explored() {
 #[test]
 #[ignore = "the long form: minutes"]
 fn a_hundred_thousand_histories() {
-    let asked = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let count = asked("ROSTER_HISTORIES").unwrap_or(100_000);
-    let end = Instant::now() + Duration::from_secs(60 * asked("ROSTER_MINUTES").unwrap_or(20));
+    let env_number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
+    let count = env_number("ROSTER_HISTORIES").unwrap_or(100_000);
+    let end = Instant::now() + Duration::from_secs(60 * env_number("ROSTER_MINUTES").unwrap_or(20));
     let next = AtomicU64::new(0);
+
     let play = || {
         while Instant::now() < end {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -699,11 +758,13 @@ fn a_hundred_thousand_histories() {
             histories(seed..seed + 1);
         }
     };
+
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             scope.spawn(play);
         }
     });
+
     println!("{} histories", next.into_inner().min(count));
 }
 
@@ -719,5 +780,6 @@ fn each_planted_breakage_is_caught() {
         }
     }
     plant(None);
+
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }

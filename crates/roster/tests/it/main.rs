@@ -1,4 +1,4 @@
-//! The integration tests, in one binary so that the crate is linked once.
+//! The integration tests of `cretoai-roster`, in one binary so that the crate is linked once.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

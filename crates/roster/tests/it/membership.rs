@@ -1,6 +1,8 @@
-//! Nodes that join, leave and lose their volumes: each rule on its own, and random histories in
-//! which pods fail at any moment. The world knows the truth; each planted breakage of a rule has to
-//! be caught.
+//! Tests which validator joins, leaves or is replaced next: each rule on its own, and in random
+//! histories in which pods fail and lose their volumes at any moment.
+//!
+//! Each change is checked against the true state of the simulated world, and each planted bug (see
+//! `mutants`) has to be caught.
 
 use cretoai_roster::{
     membership::{
@@ -16,8 +18,8 @@ use cretoai_types::{FaultModel, Hash, NodeId, PublicKey, Quorum};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 
-/// The sequences that a learner copies in a tick.
-const COPIED: u64 = 150;
+/// The sequences that a node copies in one tick.
+const COPIED_PER_TICK: u64 = 150;
 
 type Failure = String;
 
@@ -83,7 +85,7 @@ impl World {
         }
     }
 
-    fn fresh(&mut self) -> Pod {
+    fn fresh_pod(&mut self) -> Pod {
         self.next_key += 1;
         Pod { key: self.next_key + 1_000, sequence: 0, up: true }
     }
@@ -96,26 +98,30 @@ impl World {
         Quorum::new(self.validators.len(), FaultModel::Byzantine)
     }
 
-    fn lives(&self) -> bool {
+    fn has_quorum(&self) -> bool {
         self.validators.iter().filter(|voter| self.votes(voter)).count() >= self.quorum().q
     }
 
-    /// Pods start, copy and vote.
+    /// Advances time: missing pods start, nodes copy records, and the chain grows if it has a
+    /// quorum.
     fn tick(&mut self) {
         for ordinal in 0..self.count {
             if !self.pods.contains_key(&ordinal) {
-                let pod = self.fresh();
+                let pod = self.fresh_pod();
                 self.pods.insert(ordinal, pod);
             }
         }
+
         let validators: Vec<usize> = self.validators.iter().map(|voter| voter.ordinal).collect();
         self.pods.retain(|ordinal, _| *ordinal < self.count || validators.contains(ordinal));
-        if self.lives() {
+
+        if self.has_quorum() {
             self.head += 5;
         }
         for pod in self.pods.values_mut().filter(|pod| pod.up) {
-            pod.sequence = (pod.sequence + COPIED).min(self.head);
+            pod.sequence = (pod.sequence + COPIED_PER_TICK).min(self.head);
         }
+
         let joined = self.validators.iter().find(|voter| Some(voter.id) == self.joined);
         self.joined_voted |= joined.is_none_or(|voter| self.votes(voter));
     }
@@ -147,13 +153,14 @@ impl World {
             peers: peers.collect(),
             storage_low: false,
             history: Default::default(),
-            ready: votes && self.lives(),
+            ready: votes && self.has_quorum(),
             waits_for: String::new(),
             version: "1".into(),
         }
     }
 
-    fn look(&self) -> PendingChanges {
+    /// Polls the nodes as an operator would, and returns the changes that are due.
+    fn pending(&self) -> PendingChanges {
         let roster = Roster {
             chain: Hash::ZERO,
             validators: self
@@ -169,6 +176,7 @@ impl World {
             quorum: self.quorum(),
             protocol: cretoai_types::PROTOCOL_3,
         };
+
         let observation = |voter: &Voter| {
             let pod = self.pods.get(&voter.ordinal);
             let up = pod.filter(|pod| pod.up);
@@ -186,6 +194,7 @@ impl World {
         };
         let participation =
             participation::evaluate(&roster, &self.validators.iter().map(observation).collect());
+
         let known = |pod: &Pod| self.validators.iter().any(|voter| voter.key == pod.key);
         let joining_nodes = self
             .pods
@@ -196,6 +205,7 @@ impl World {
                 (*ordinal, JoinCandidate { key: key(pod.key), epoch, sequence: pod.sequence })
             })
             .collect();
+
         let desired = DesiredMembership {
             count: self.count,
             epoch: self.epoch,
@@ -210,18 +220,20 @@ impl World {
         pending_changes(&participation, &desired)
     }
 
-    /// The chain executes an order.
-    fn execute(&mut self, task: MembershipChange) {
+    /// Executes a change as the chain would, which begins the next epoch.
+    fn execute(&mut self, change: MembershipChange) {
         self.epoch += 1;
         self.joined = None;
         self.joined_voted = true;
-        match task {
+
+        match change {
             MembershipChange::Add(ordinal) => {
                 let id = NodeId(self.next_id);
                 self.next_id += 1;
                 let key = self.pods[&ordinal].key;
                 self.validators.push(Voter { id, ordinal, key, suspected: false });
-                (self.joined, self.joined_voted) = (Some(id), false);
+                self.joined = Some(id);
+                self.joined_voted = false;
             }
             MembershipChange::Replace(id, ordinal) => {
                 let key = self.pods[&ordinal].key;
@@ -232,13 +244,14 @@ impl World {
         }
     }
 
-    /// Compares an order with the truth that it was made from.
-    fn check(&self, task: MembershipChange) -> Result<(), Failure> {
-        let (goes, joins) = match task {
+    /// Checks a change against the true state at the time of its poll.
+    fn check(&self, change: MembershipChange) -> Result<(), Failure> {
+        let (leaving, joins) = match change {
             MembershipChange::Add(ordinal) => (None, Some(ordinal)),
             MembershipChange::Replace(id, ordinal) => (Some(id), Some(ordinal)),
             MembershipChange::Remove(id) => (Some(id), None),
         };
+
         if let Some(ordinal) = joins {
             let pod = self.pods.get(&ordinal).filter(|pod| pod.up);
             let pod = pod.ok_or_else(|| format!("prod-{ordinal} joins and is not there"))?;
@@ -246,18 +259,20 @@ impl World {
                 return Err(format!("prod-{ordinal} joins at {} of {}", pod.sequence, self.head));
             }
         }
+
         let joined = self.validators.iter().find(|voter| Some(voter.id) == self.joined);
         let takes_part = self.joined_voted || joined.is_some_and(|voter| self.votes(voter));
-        if matches!(task, MembershipChange::Add(_)) && !takes_part {
-            return Err(format!("{task:?} although {:?} has never voted", self.joined));
+        if matches!(change, MembershipChange::Add(_)) && !takes_part {
+            return Err(format!("{change:?} although {:?} has never voted", self.joined));
         }
-        let stay = || self.validators.iter().filter(|voter| Some(voter.id) != goes);
+
+        let stay = || self.validators.iter().filter(|voter| Some(voter.id) != leaving);
         let size = stay().count() + usize::from(joins.is_some());
         let up = stay().filter(|voter| self.votes(voter) && !voter.suspected).count()
             + usize::from(joins.is_some());
         let needed = Quorum::new(size, FaultModel::Byzantine).q;
         if up < needed {
-            return Err(format!("{task:?} leaves {up} of {needed}: the chain stops"));
+            return Err(format!("{change:?} leaves {up} of {needed}: the chain stops"));
         }
         Ok(())
     }
@@ -270,10 +285,13 @@ impl World {
     }
 }
 
+/// Runs one random history, then heals the faults and checks that the desired validators are
+/// reached.
 fn live_through(seed: u64) -> Result<(), Failure> {
     let mut random = StdRng::seed_from_u64(seed);
     const COUNTS: [usize; 8] = [4, 7, 1, 3, 5, 10, 6, 4];
     let mut world = World::of(COUNTS[usize::try_from(seed % 8).unwrap()]);
+
     for _ in 0..200 {
         if random.random_bool(0.03) {
             world.count = COUNTS[random.random_range(0..COUNTS.len())];
@@ -284,27 +302,31 @@ fn live_through(seed: u64) -> Result<(), Failure> {
                 pod.up = !pod.up || random.random_bool(0.5);
             }
         }
-        // A volume is lost. More than the chain tolerates are the end of it, whoever operates it.
+
+        // A volume is lost, but never more than the chain tolerates: no operator could recover from
+        // that.
         let whole = world
             .validators
             .iter()
             .filter(|voter| world.pods.get(&voter.ordinal).is_some_and(|pod| pod.key == voter.key));
         if random.random_bool(0.05) && whole.count() > world.quorum().q {
             let ordinal = random.random_range(0..world.pods.len());
-            let pod = world.fresh();
+            let pod = world.fresh_pod();
             world.pods.entry(ordinal).and_modify(|old| *old = pod);
         }
+
         if random.random_bool(0.02) {
             let at = random.random_range(0..world.validators.len());
             world.validators[at].suspected = !world.validators[at].suspected;
         }
-        let order = world.look().order;
-        if let Some(task) = order {
-            world.check(task)?;
-            if world.lives() {
-                world.execute(task);
+
+        let next = world.pending().order;
+        if let Some(change) = next {
+            world.check(change)?;
+            if world.has_quorum() {
+                world.execute(change);
                 // The newest validator may fail as it joins.
-                if let MembershipChange::Add(ordinal) = task
+                if let MembershipChange::Add(ordinal) = change
                     && random.random_bool(0.3)
                 {
                     world.pods.get_mut(&ordinal).unwrap().up = false;
@@ -313,23 +335,25 @@ fn live_through(seed: u64) -> Result<(), Failure> {
         }
         world.tick();
     }
+
     for pod in world.pods.values_mut() {
         pod.up = true;
     }
     for voter in &mut world.validators {
         voter.suspected = false;
     }
+
     for _ in 0..300 {
         if world.is_settled() {
             return Ok(());
         }
-        if let Some(task) = world.look().order {
-            world.check(task)?;
-            world.execute(task);
+        if let Some(change) = world.pending().order {
+            world.check(change)?;
+            world.execute(change);
         }
         world.tick();
     }
-    Err(format!("never comes to {} validators: {:?}", world.count, world.look()))
+    Err(format!("never comes to {} validators: {:?}", world.count, world.pending()))
 }
 
 #[test]
@@ -351,6 +375,7 @@ fn each_planted_breakage_is_caught() {
         }
     }
     plant(None);
+
     assert!(missed.is_empty(), "not caught: {missed:?}");
 }
 
@@ -358,19 +383,21 @@ fn each_planted_breakage_is_caught() {
 fn four_become_three_only_while_the_three_take_part() {
     let mut world = World::of(4);
     world.count = 3;
-    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(3))));
+    assert_eq!(world.pending().order, Some(MembershipChange::Remove(NodeId(3))));
+
     world.pods.get_mut(&1).unwrap().up = false;
-    let look = world.look();
-    assert_eq!(look.order, None);
-    let (task, wait_reason) = &look.waits[0];
-    assert_eq!(*task, MembershipChange::Remove(NodeId(3)));
+    let pending = world.pending();
+    assert_eq!(pending.order, None);
+    let (change, wait_reason) = &pending.waits[0];
+    assert_eq!(*change, MembershipChange::Remove(NodeId(3)));
     assert!(wait_reason.blocks(), "{wait_reason}");
-    let told = wait_reason.to_string();
-    assert!(told.contains("3 of 3") && told.contains("prod-1 (Down"), "{told}");
-    // The one that leaves is the one that is away: nothing is lost.
+    let message = wait_reason.to_string();
+    assert!(message.contains("3 of 3") && message.contains("prod-1 (Down"), "{message}");
+
+    // If the absent validator is the one that leaves, nothing is lost.
     world.pods.get_mut(&1).unwrap().up = true;
     world.pods.get_mut(&3).unwrap().up = false;
-    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(3))));
+    assert_eq!(world.pending().order, Some(MembershipChange::Remove(NodeId(3))));
 }
 
 #[test]
@@ -380,26 +407,30 @@ fn an_absent_surplus_validator_leaves_first_where_the_highest_one_cannot() {
     for ordinal in [4, 5] {
         world.pods.get_mut(&ordinal).unwrap().up = false;
     }
-    assert_eq!(world.look().order, Some(MembershipChange::Remove(NodeId(5))));
+
+    assert_eq!(world.pending().order, Some(MembershipChange::Remove(NodeId(5))));
 }
 
 #[test]
 fn a_lost_volume_is_replaced_first_and_only_where_that_is_allowed() {
     let mut world = World::of(4);
     world.count = 5;
-    let (lost, new) = (world.fresh(), world.fresh());
+    let lost = world.fresh_pod();
+    let new = world.fresh_pod();
     world.pods.insert(2, Pod { sequence: 1_000, ..lost });
     world.pods.insert(4, Pod { sequence: 1_000, ..new });
-    assert_eq!(world.look().order, Some(MembershipChange::Replace(NodeId(2), 2)));
+
+    assert_eq!(world.pending().order, Some(MembershipChange::Replace(NodeId(2), 2)));
+
     world.replaces = false;
-    let look = world.look();
+    let pending = world.pending();
     assert_eq!(
-        look.order,
+        pending.order,
         Some(MembershipChange::Add(4)),
         "three and the fifth are a quorum of five"
     );
     assert_eq!(
-        look.waits,
+        pending.waits,
         vec![(MembershipChange::Replace(NodeId(2), 2), WaitReason::NeedsManualReplacement)]
     );
 }
@@ -409,21 +440,28 @@ fn a_node_joins_once_it_follows_and_the_one_before_takes_part() {
     let mut world = World::of(4);
     world.count = 6;
     world.tick();
-    let look = world.look();
-    assert_eq!(look.order, None);
+
+    let pending = world.pending();
+    assert_eq!(pending.order, None);
     assert!(
-        matches!(look.waits[0], (MembershipChange::Add(4), WaitReason::Behind { .. })),
-        "{look:?}"
+        matches!(pending.waits[0], (MembershipChange::Add(4), WaitReason::Behind { .. })),
+        "{pending:?}"
     );
+
     for _ in 0..10 {
         world.tick();
     }
-    assert_eq!(world.look().order, Some(MembershipChange::Add(4)));
+    assert_eq!(world.pending().order, Some(MembershipChange::Add(4)));
+
     world.execute(MembershipChange::Add(4));
     world.pods.get_mut(&4).unwrap().up = false;
-    let look = world.look();
-    assert_eq!(look.order, None);
-    assert_eq!(look.waits, vec![(MembershipChange::Add(5), WaitReason::Joining("prod-4".into()))]);
+    let pending = world.pending();
+    assert_eq!(pending.order, None);
+    assert_eq!(
+        pending.waits,
+        vec![(MembershipChange::Add(5), WaitReason::Joining("prod-4".into()))]
+    );
+
     world.pods.get_mut(&4).unwrap().up = true;
-    assert_eq!(world.look().order, Some(MembershipChange::Add(5)));
+    assert_eq!(world.pending().order, Some(MembershipChange::Add(5)));
 }

@@ -1,5 +1,6 @@
-//! A chain of several owners, as one of them sees it. Only its own nodes answer, and they tell what
-//! they hear from the others.
+//! Tests a chain whose validators are run by several owners, from the side of one of them. Only
+//! that owner's nodes can be polled, so all that it knows of the others comes from their peer
+//! connections.
 
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial, LEAST_MS},
@@ -27,7 +28,7 @@ fn since(first: u64) -> History {
     History { first: Some(first), ..History::default() }
 }
 
-/// The owner alice, whose nodes hear all others.
+/// The owner alice, whose nodes are connected to all others.
 struct Alice {
     roster: Roster,
     reports: BTreeMap<NodeId, SelfReport>,
@@ -43,8 +44,10 @@ impl Alice {
         };
         let members = members.iter().enumerate().map(member).collect();
         let genesis = Genesis::new("trade", AdminPolicy::one(key(200)), members, 0);
+
         let ordinal = |name: &str| name.strip_prefix("alice-")?.parse().ok();
         let roster = Roster::of_epoch(genesis.chain_id(), &genesis.validators(), ordinal);
+
         let report = |own: &str| SelfReport {
             role: Role::Validator,
             chain: Some(roster.chain.to_string()),
@@ -55,9 +58,9 @@ impl Alice {
             chain_hash: "h-100".into(),
             recent: vec![(100, "h-100".into())],
             suspected: Vec::new(),
-            peers: (roster.validators.iter().filter(|one| one.name != own))
-                .map(|one| PeerConnection {
-                    name: one.name.clone(),
+            peers: (roster.validators.iter().filter(|validator| validator.name != own))
+                .map(|validator| PeerConnection {
+                    name: validator.name.clone(),
                     connected: true,
                     sequence: 100,
                     last_seen_ms: Some(100),
@@ -69,16 +72,17 @@ impl Alice {
             waits_for: String::new(),
             version: "1".into(),
         };
-        let ours = roster.validators.iter().filter(|one| one.ordinal.is_some());
-        let reports = ours.map(|one| (one.id, report(&one.name))).collect();
+
+        let ours = roster.validators.iter().filter(|validator| validator.ordinal.is_some());
+        let reports = ours.map(|validator| (validator.id, report(&validator.name))).collect();
         Self { roster, reports }
     }
 
     /// Makes this member silent for all of our nodes.
     fn lose(&mut self, name: &str) {
-        for heard in self.reports.values_mut().flat_map(|report| &mut report.peers) {
-            if heard.name == name {
-                heard.last_seen_ms = Some(5_000);
+        for peer in self.reports.values_mut().flat_map(|report| &mut report.peers) {
+            if peer.name == name {
+                peer.last_seen_ms = Some(5_000);
             }
         }
     }
@@ -91,23 +95,23 @@ impl Alice {
             ready_since_ms: Some(1_000),
             ..PodFacts::default()
         };
+
         let observation = |report: &SelfReport| MemberObservation {
             pod: Some(pod.clone()),
             response: Some(PollResponse::Report(Box::new(report.clone()))),
             ..MemberObservation::default()
         };
-        let seen = self.reports.iter().map(|(id, report)| (*id, observation(report)));
-        participation::evaluate(&self.roster, &seen.collect())
+        let observations = self.reports.iter().map(|(id, report)| (*id, observation(report)));
+        participation::evaluate(&self.roster, &observations.collect())
     }
 
     fn allows(&self, id: u32) -> Result<Allowance, Denial> {
         let participation = self.participation();
-        let (now_ms, known_head) = (NOW, 100);
         Budget {
             participation: &participation,
             bootstrapped: true,
-            now_ms,
-            known_head,
+            now_ms: NOW,
+            known_head: 100,
             accepted: false,
             min_ready_ms: LEAST_MS,
         }
@@ -119,7 +123,7 @@ const FOUR: [&str; 4] = ["alice-0", "bob-0", "carol-0", "dave-0"];
 
 static NOBODY: BTreeMap<usize, JoinCandidate> = BTreeMap::new();
 
-/// So many validators of ours in a chain of several owners.
+/// Returns a membership with `count` validators of ours, in a chain of several owners.
 fn ours(count: usize) -> DesiredMembership<'static> {
     DesiredMembership {
         count,
@@ -163,6 +167,7 @@ fn one_node_alone_is_believed_only_where_ours_are_no_quorum() {
 fn our_pod_goes_only_while_the_others_are_a_quorum() {
     let mut alice = Alice::of(&FOUR);
     assert_eq!(alice.allows(0), Ok(Allowance::QuorumStays));
+
     alice.lose("dave-0");
     let Err(Denial::TooFewStay { stay, needed, missing, .. }) = alice.allows(0) else { panic!() };
     assert_eq!((stay, needed), (2, 3));
@@ -175,31 +180,35 @@ fn nobody_removes_the_members_of_another_owner_unless_that_one_is_to_leave() {
     let pending_changes = |alice: &Alice, expels: Option<&str>| {
         pending_changes(&alice.participation(), &DesiredMembership { expels, ..ours(1) })
     };
+
     assert_eq!(pending_changes(&alice, None), PendingChanges::default());
+
     alice.lose("dave-0");
     let dave = MembershipChange::Remove(NodeId(3));
     assert_eq!(pending_changes(&alice, Some("dave")).order, Some(dave));
-    // Three validators all have to take part.
+
+    // With three validators, all have to participate.
     alice.lose("carol-0");
-    let told = pending_changes(&alice, Some("dave"));
-    assert_eq!(told.order, None);
-    assert!(matches!(&told.waits[..], [(task, WaitReason::TooFew { .. })] if *task == dave));
+    let pending = pending_changes(&alice, Some("dave"));
+    assert_eq!(pending.order, None);
+    assert!(matches!(&pending.waits[..], [(change, WaitReason::TooFew { .. })] if *change == dave));
 }
 
 #[test]
 fn a_validator_of_somebody_else_leaves_the_chain_of_one_owner() {
     let alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "mallory-0"]);
-    let order = |is_shared: bool| {
+    let next_change = |is_shared: bool| {
         pending_changes(&alice.participation(), &DesiredMembership { is_shared, ..ours(4) }).order
     };
-    assert_eq!(order(false), Some(MembershipChange::Remove(NodeId(4))));
-    assert_eq!(order(true), None);
+
+    assert_eq!(next_change(false), Some(MembershipChange::Remove(NodeId(4))));
+    assert_eq!(next_change(true), None);
 }
 
 #[test]
 fn a_change_that_owners_are_signing_is_not_exchanged_for_another_one() {
     let participation = Alice::of(&FOUR).participation();
-    let order = |signing: Option<MembershipChange>, second: u64| {
+    let next_change = |signing: Option<MembershipChange>, second: u64| {
         let joining_node = |ordinal, sequence| {
             (ordinal, JoinCandidate { key: key(100 + ordinal), epoch: Some(0), sequence })
         };
@@ -210,11 +219,16 @@ fn a_change_that_owners_are_signing_is_not_exchanged_for_another_one() {
         )
         .order
     };
-    assert_eq!(order(None, 100), Some(MembershipChange::Add(1)));
-    assert_eq!(order(Some(MembershipChange::Add(2)), 100), Some(MembershipChange::Add(2)));
-    assert_eq!(order(Some(MembershipChange::Add(2)), 1), None, "its node is behind for a moment");
+
+    assert_eq!(next_change(None, 100), Some(MembershipChange::Add(1)));
+    assert_eq!(next_change(Some(MembershipChange::Add(2)), 100), Some(MembershipChange::Add(2)));
     assert_eq!(
-        order(Some(MembershipChange::Add(3)), 100),
+        next_change(Some(MembershipChange::Add(2)), 1),
+        None,
+        "its node is behind for a moment"
+    );
+    assert_eq!(
+        next_change(Some(MembershipChange::Add(3)), 100),
         Some(MembershipChange::Add(1)),
         "nobody wants that any more"
     );
@@ -223,11 +237,12 @@ fn a_change_that_owners_are_signing_is_not_exchanged_for_another_one() {
 #[test]
 fn the_node_of_another_owner_makes_ours_neither_seem_behind_nor_gone() {
     let mut alice = Alice::of(&FOUR);
-    for heard in alice.reports.values_mut().flat_map(|report| &mut report.peers) {
-        if heard.name == "bob-0" {
-            heard.sequence = 1_000_000;
+    for peer in alice.reports.values_mut().flat_map(|report| &mut report.peers) {
+        if peer.name == "bob-0" {
+            peer.sequence = 1_000_000;
         }
     }
+
     assert!(alice.participation().members.iter().all(participation::Member::votes));
 }
 
@@ -258,11 +273,13 @@ fn no_validator_leaves_with_records_that_another_still_copies() {
             pending_changes(&alice.participation(), &ours(4)).order
                 == Some(MembershipChange::Remove(NodeId(4)))
         };
+
         assert!(leaves(&[], false) && leaves(&[4], false));
         assert!(!leaves(&[1], false));
         assert!(leaves(&[1], true), "the backfill would wait for it forever");
         assert!(!leaves(&[0, 1, 2, 3], true));
     };
+
     test();
     assert!(is_caught(Mutant::BackfillIgnored, test) && is_caught(Mutant::LastCopyLeaves, test));
 }
@@ -278,13 +295,15 @@ fn only_an_absent_or_byzantine_validator_whose_records_stay_leaves_during_a_back
         change(&mut participation.members[4]);
         backfilling(&participation, NodeId(4)).is_none()
     };
+
     for (others_first, expected) in [(10, true), (11, false)] {
-        assert_eq!(leaves(others_first, |it| it.state = MemberState::Down), expected);
-        assert_eq!(leaves(others_first, |it| it.suspected = true), expected);
+        assert_eq!(leaves(others_first, |member| member.state = MemberState::Down), expected);
+        assert_eq!(leaves(others_first, |member| member.suspected = true), expected);
     }
-    assert!(!leaves(10, |it| {
-        let report = it.report.as_mut().unwrap();
-        (report.ready, report.storage_low) = (false, true);
+    assert!(!leaves(10, |member| {
+        let report = member.report.as_mut().unwrap();
+        report.ready = false;
+        report.storage_low = true;
     }));
 }
 
@@ -294,11 +313,13 @@ fn validator_with_the_only_copy_of_missing_records_stays() {
         Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).participation();
     participation.members[..4].iter_mut().for_each(|member| member.history = since(10));
     assert_eq!(backfilling(&participation, NodeId(4)), None, "the others have pruned them");
+
     participation.members[1].history.is_truncated = true;
     assert_eq!(
         backfilling(&participation, NodeId(4)),
         Some(WaitReason::OnlyCopy("alice-4".into()))
     );
+
     participation.members[2].history = since(1);
     assert_eq!(backfilling(&participation, NodeId(4)), None);
 }

@@ -1,4 +1,10 @@
-//! Objects that are created once and never changed: the keys of the operator and the genesis.
+//! Applies the steps that create a cluster's immutable objects: its keys and its genesis.
+//!
+//! The genesis is the signed document that names a chain's first validators and admins. The admin
+//! key signs it and every later change of the validators. The control key authenticates the
+//! operator to the nodes, and the gateway key authenticates the gateway.
+//!
+//! Invariant: keys and genesis are only ever created, so an existing one is never overwritten.
 
 use super::{Notice, StepError, api_error, created_by, merging, sign::sign};
 use crate::{
@@ -27,8 +33,8 @@ use kube::{
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Metadata of an object that is created once. The object goes with the CretoCluster until the
-/// chain is born.
+/// Returns the metadata of an object that is created once. Until the chain is bootstrapped, the
+/// object is garbage-collected with the CretoCluster.
 pub(super) fn metadata(view: &ClusterView, name: &str) -> ObjectMeta {
     let mut metadata = retained(&view.cluster, name);
     metadata
@@ -44,6 +50,7 @@ pub(super) async fn create_admin_key(
 ) -> Result<Option<Notice>, StepError> {
     let name = view.cluster.names.admin_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
+
     let note = format!(
         "admin key {fingerprint} generated; keep a copy of Secret {name}: nothing else can change \
         this chain's members"
@@ -63,6 +70,7 @@ pub(super) async fn create_control_key(
 ) -> Result<Option<Notice>, StepError> {
     let name = view.cluster.names.control_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
+
     let note = format!(
         "control key {fingerprint} generated, with which the operator authenticates to the nodes; \
         pods with another key are replaced"
@@ -76,8 +84,8 @@ pub(super) async fn create_control_key(
     }))
 }
 
-/// Nobody has to know of it. If the Secret is lost, the next pass makes another key, and the pods
-/// of the gateway are replaced.
+/// Creates the gateway key without an Event, because nobody has to know of it. If the Secret is
+/// lost, the next reconcile generates another key, and the pods of the gateway are replaced.
 pub(super) async fn create_gateway_key(
     client: &Client,
     view: &ClusterView,
@@ -89,8 +97,9 @@ pub(super) async fn create_gateway_key(
     }
 }
 
-/// Makes a key and the Secret that holds it. Says which, unless somebody was faster: the next look
-/// uses theirs.
+/// Generates a key, stores it in a new Secret, and returns its fingerprint.
+///
+/// Returns `None` if the Secret exists already. The next reconcile then uses that one.
 async fn create_key(
     client: &Client,
     view: &ClusterView,
@@ -104,6 +113,7 @@ async fn create_key(
         data: Some(BTreeMap::from([(SEED_KEY.to_string(), ByteString(key.seed().to_vec()))])),
         ..Secret::default()
     };
+
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &view.cluster.names.namespace);
     match secrets.create(&created_by(), &secret).await {
         Ok(_) => Ok(Some(key.public_key().fingerprint())),
@@ -112,28 +122,34 @@ async fn create_key(
     }
 }
 
+/// Signs the genesis with the admin key, and stores it.
 pub(super) async fn create_genesis(
     client: &Client,
-    seen: &Observation,
+    observation: &Observation,
     genesis: &Genesis,
 ) -> Result<Option<Notice>, StepError> {
-    if !matches!(&seen.view.admin_key, AdminKey::Present { key, .. } if genesis.admins.holds(key)) {
+    let view = &observation.view;
+    if !matches!(&view.admin_key, AdminKey::Present { key, .. } if genesis.admins.holds(key)) {
         return Err(StepError::AdminKeyChanged);
     }
-    let signatures = sign(client, seen, &genesis.admins, &genesis.signing_message()).await?;
-    keep_genesis(client, &seen.view, &SignedGenesis { genesis: genesis.clone(), signatures }).await
+
+    let signatures = sign(client, observation, &genesis.admins, &genesis.signing_message()).await?;
+    keep_genesis(client, view, &SignedGenesis { genesis: genesis.clone(), signatures }).await
 }
 
+/// Verifies a signed genesis, and stores it.
 pub(super) async fn keep_genesis(
     client: &Client,
     view: &ClusterView,
     signed: &SignedGenesis,
 ) -> Result<Option<Notice>, StepError> {
-    // It can never be changed once it is there: two pods with one key, for example.
+    // A stored genesis can never be corrected, so an invalid one must fail here. Two pods may have
+    // attested the same key, for example.
     signed.verify(&MlDsa87).map_err(StepError::Genesis)?;
     if !store_genesis(client, view, signed, &view.cluster.uid).await? {
         return Ok(None);
     }
+
     let note = format!(
         "chain {} was bootstrapped with {} validators, kept in ConfigMap {}",
         signed.genesis.chain_id(),
@@ -149,6 +165,7 @@ pub(super) async fn keep_genesis(
     }))
 }
 
+/// Recreates a deleted genesis ConfigMap from the copy that a node has supplied.
 pub(super) async fn restore_genesis(
     client: &Client,
     view: &ClusterView,
@@ -158,6 +175,7 @@ pub(super) async fn restore_genesis(
     if !store_genesis(client, view, genesis, created_for).await? {
         return Ok(None);
     }
+
     let note = format!(
         "ConfigMap {} with the genesis of chain {} was gone; it was recreated from the nodes' copy",
         view.cluster.names.genesis(),
@@ -172,7 +190,8 @@ pub(super) async fn restore_genesis(
     }))
 }
 
-/// Creates the ConfigMap of a genesis. False if somebody was faster: the next look adopts theirs.
+/// Creates the genesis ConfigMap. Returns false if it exists already, in which case the next
+/// reconcile adopts it.
 async fn store_genesis(
     client: &Client,
     view: &ClusterView,
@@ -183,17 +202,20 @@ async fn store_genesis(
     let mut metadata = metadata(view, &name);
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.insert(CLUSTER_UID.to_string(), created_for.to_owned());
-    // All pods run it, because all of them were attested.
+
+    // All pods run this image, because all of them were attested.
     let image = view.cluster.status.image.as_deref().or_else(|| view.stateful_set()?.image());
     if let Some(image) = image {
         annotations.insert(IMAGE.to_string(), image.to_owned());
     }
+
     // For a genesis that is recovered from the nodes, the spec may no longer say what was restored.
     if let Some(request) =
         recovery::annotation(view).filter(|_| view.genesis == GenesisConfigMap::Missing)
     {
         annotations.insert(RESTORED_FROM.to_string(), request);
     }
+
     annotations.insert(SAFEGUARDS.to_string(), json!(view.cluster.safeguards).to_string());
     let attested = view.reports.values().find_map(|report| match report {
         Report::Attested(node) => Some(&node.version),
@@ -202,6 +224,7 @@ async fn store_genesis(
     if let Some(version) = view.cluster.status.bootstrap_version.as_ref().or(attested) {
         annotations.insert(BOOTSTRAP_VERSION.to_string(), version.chars().take(64).collect());
     }
+
     let config_map = ConfigMap {
         metadata,
         immutable: Some(true),
@@ -217,15 +240,17 @@ async fn store_genesis(
     }
 }
 
+/// Sets whether Kubernetes deletes `part` with the CretoCluster, through its owner references.
 pub(super) async fn set_retention(
     client: &Client,
     cluster: &Cluster,
     part: &Part,
-    goes: bool,
+    delete_with_cluster: bool,
 ) -> Result<(), StepError> {
     let names = &cluster.names;
-    let owners = if goes { vec![owner(cluster)] } else { Vec::new() };
+    let owners = if delete_with_cluster { vec![owner(cluster)] } else { Vec::new() };
     let patch = Patch::Merge(json!({ "metadata": { "ownerReferences": owners } }));
+
     match part {
         Part::Genesis => {
             let api: Api<ConfigMap> = Api::namespaced(client.clone(), &names.namespace);

@@ -1,4 +1,8 @@
-//! Writes this owner's files into the ConfigMap that holds the files of all owners.
+//! Applies this owner's steps of a ceremony, in which several owners create or change one chain.
+//!
+//! An owner is a party that runs some of the validators and holds one of the admin keys. Owners
+//! exchange files (offers, signatures, reconfigurations) through a ConfigMap with one entry per
+//! file.
 
 use super::{Notice, StepError, api_error, bootstrap::metadata, created_by, merging, sign::sign};
 use crate::cluster::{observe::Observation, view::ClusterView};
@@ -9,6 +13,7 @@ use kube::{Api, Client, api::Patch};
 use serde_json::json;
 use std::collections::BTreeMap;
 
+/// Publishes this owner's offer: its validators and its admin key.
 pub(super) async fn write_offer(
     client: &Client,
     view: &ClusterView,
@@ -18,14 +23,16 @@ pub(super) async fn write_offer(
     Ok(None)
 }
 
+/// Signs the genesis with this owner's admin key, and publishes the signature for the other owners.
 pub(super) async fn sign_genesis(
     client: &Client,
-    seen: &Observation,
+    observation: &Observation,
     genesis: &Genesis,
 ) -> Result<Option<Notice>, StepError> {
-    let signatures = sign(client, seen, &genesis.admins, &genesis.signing_message()).await?;
-    let names = &seen.view.cluster.names;
-    write(client, &seen.view, names.signature(), &encode(&signatures)).await?;
+    let signatures = sign(client, observation, &genesis.admins, &genesis.signing_message()).await?;
+    let names = &observation.view.cluster.names;
+    write(client, &observation.view, names.signature(), &encode(&signatures)).await?;
+
     Ok(Some(Notice {
         reason: "GenesisSigned",
         action: "Sign",
@@ -41,7 +48,7 @@ pub(super) async fn sign_genesis(
     }))
 }
 
-/// Writes one file, and leaves the other owners' files as they are.
+/// Writes one file, and leaves the other files as they are. Creates the ConfigMap if it is missing.
 pub(super) async fn write(
     client: &Client,
     view: &ClusterView,
@@ -49,10 +56,12 @@ pub(super) async fn write(
     bytes: &[u8],
 ) -> Result<(), StepError> {
     let names = &view.cluster.names;
-    let (name, text) = (names.ceremony(), encode_base64(bytes));
+    let name = names.ceremony();
+    let text = encode_base64(bytes);
     let api: Api<ConfigMap> = Api::namespaced(client.clone(), &names.namespace);
+
     let patch = Patch::Merge(json!({ "data": { file.as_str(): text } }));
-    let written = match api.patch(&name, &merging(), &patch).await {
+    let result = match api.patch(&name, &merging(), &patch).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => {
             let config_map = ConfigMap {
                 metadata: metadata(view, &name),
@@ -61,7 +70,7 @@ pub(super) async fn write(
             };
             api.create(&created_by(), &config_map).await
         }
-        written => written,
+        result => result,
     };
-    written.map(drop).map_err(api_error(format!("writing ConfigMap {name}")))
+    result.map(drop).map_err(api_error(format!("writing ConfigMap {name}")))
 }

@@ -1,4 +1,7 @@
-//! Generates the gateway's CA and certificates.
+//! Generates the gateway's self-signed CA, and the TLS certificates that it issues.
+//!
+//! The plan decides when one is due. Key generation is random, so it happens here, in the apply
+//! stage.
 
 use crate::cluster::plan::components::certificate::SKEW;
 use anyhow::Result;
@@ -9,10 +12,14 @@ use rcgen::{
 };
 use std::time::Duration;
 
+/// Lifetime of the CA.
 const CA_DAYS: u64 = 20 * 365;
 
-const DAYS: u64 = 90;
+/// Lifetime of a server certificate.
+const CERTIFICATE_DAYS: u64 = 90;
 
+/// Returns the parameters of a certificate that is valid for `days`, backdated to allow for clock
+/// skew.
 fn parameters(
     name: &str,
     hosts: &[String],
@@ -26,7 +33,8 @@ fn parameters(
     Ok(parameters)
 }
 
-/// The name is fixed, because existing CAs have to match the issuer of new certificates.
+/// Returns the CA's parameters. The name is fixed, because the issuer of a new certificate has to
+/// match the existing CA.
 fn ca_parameters(now: Timestamp) -> Result<CertificateParams> {
     let mut parameters = parameters("Creto gateway CA", &[], now, CA_DAYS)?;
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -34,18 +42,20 @@ fn ca_parameters(now: Timestamp) -> Result<CertificateParams> {
     Ok(parameters)
 }
 
-/// A certificate and its key, as PEM.
+/// Issues a server certificate for `hosts`. Returns the certificate and its new key, as PEM.
 pub(crate) fn issue(ca_key: &str, hosts: &[String], now: Timestamp) -> Result<(String, String)> {
     let issuer = Issuer::new(ca_parameters(now)?, KeyPair::from_pem(ca_key)?);
-    let mut parameters = parameters("Creto gateway", hosts, now, DAYS)?;
+
+    let mut parameters = parameters("Creto gateway", hosts, now, CERTIFICATE_DAYS)?;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     parameters.use_authority_key_identifier_extension = true;
+
     let key = KeyPair::generate()?;
     Ok((parameters.signed_by(&key, &issuer)?.pem(), key.serialize_pem()))
 }
 
-/// A CA's certificate and key, as PEM.
+/// Generates a CA. Returns its certificate and its key, as PEM.
 pub(crate) fn generate_ca(now: Timestamp) -> Result<(String, String)> {
     let key = KeyPair::generate()?;
     Ok((ca_parameters(now)?.self_signed(&key)?.pem(), key.serialize_pem()))

@@ -1,4 +1,8 @@
-//! Carries out the plan for the components.
+//! Applies the plan for a cluster's components: all that it owns besides the chain, such as
+//! credentials, the archiver, the history reader and the backup schedule.
+//!
+//! Secrets are written first, and the results go into the snapshot from which the other writes are
+//! planned. A failed write stops only its own component.
 
 use super::{StepError, api_error, certificate, put, remove};
 use crate::{
@@ -38,26 +42,27 @@ const ADMIN_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client with the control key for each running node, by pod name.
 type Nodes = Vec<(String, ArchiveClient)>;
 
-/// What came of the writes.
+/// The outcome of the writes.
 #[derive(Default)]
 pub(crate) struct ApplyResult {
     pub(crate) errors: Errors,
     pub(crate) notices: Vec<Notice>,
-    /// The nodes' responses to the watermark.
+    /// The nodes' responses to the watermark, which limits how far they may prune their records.
     pub(crate) pruning: Vec<(String, PruningStatus)>,
     /// Whether the schedule has changed since the snapshot.
     pub(crate) changed_schedule: bool,
 }
 
+/// Converts the error to a [`Failure`], which keeps the reason for the status condition.
 fn classify(error: StepError) -> anyhow::Error {
     Failure::from(&error).into()
 }
 
-fn failed(what: String) -> impl FnOnce(kube::Error) -> anyhow::Error {
+fn request_error(what: String) -> impl FnOnce(kube::Error) -> anyhow::Error {
     |error| classify(api_error(what)(error))
 }
 
-/// Writes Secrets, and enters the responses into `snapshot`.
+/// Writes Secrets, and records each result in `snapshot`.
 pub(crate) async fn write_secrets(
     client: &Client,
     cluster: &Cluster,
@@ -76,6 +81,7 @@ pub(crate) async fn write_secrets(
     }
 }
 
+/// Performs one write. Returns the Secret as it is stored now, or `None` if it was deleted.
 async fn write_secret(
     api: &Api<Secret>,
     snapshot: &Snapshot,
@@ -89,6 +95,7 @@ async fn write_secret(
         data.insert(format!("{prefix}.key"), ByteString(key.into()));
         secret
     };
+
     let mut secret = match write {
         SecretWrite::Put(secret) => secret,
         SecretWrite::GenerateCa(secret) => {
@@ -99,20 +106,22 @@ async fn write_secret(
             with_pair(secret, "tls", issued.context("issuing a certificate from the CA's Secret")?)
         }
         SecretWrite::Delete => {
-            let same = Preconditions { uid: live.and_then(Secret::uid), resource_version: None };
-            let deleted = api.delete(name, &DeleteParams::default().preconditions(same)).await;
-            return deleted.map(|_| None).map_err(failed(format!("deleting Secret {name}")));
+            let same_uid =
+                Preconditions { uid: live.and_then(Secret::uid), resource_version: None };
+            let deleted = api.delete(name, &DeleteParams::default().preconditions(same_uid)).await;
+            return deleted.map(|_| None).map_err(request_error(format!("deleting Secret {name}")));
         }
     };
+
     secret.metadata.resource_version = live.and_then(Secret::resource_version);
     let written = match live {
         Some(_) => api.patch(name, &PatchParams::default(), &Patch::Merge(secret)).await,
         None => api.create(&PostParams::default(), &secret).await,
     };
-    written.map(Some).map_err(failed(format!("writing Secret {name}")))
+    written.map(Some).map_err(request_error(format!("writing Secret {name}")))
 }
 
-/// Makes the other writes.
+/// Performs the writes other than those of Secrets, in order.
 pub(crate) async fn apply(
     client: &Client,
     connector: &dyn Connector,
@@ -121,19 +130,22 @@ pub(crate) async fn apply(
     snapshot: &Snapshot,
     writes: Vec<(Component, Write)>,
 ) -> ApplyResult {
-    let (mut applied, mut stopped) = (ApplyResult::default(), Vec::new());
+    let mut applied = ApplyResult::default();
+    let mut stopped = Vec::new();
     for (component, write) in writes {
         if stopped.contains(&component) {
             continue;
         }
+
         let is_schedule = component == Component::Schedule;
         let is_apply = matches!(write, Write::Apply { .. });
         match execute(client, connector, clock, cluster, snapshot, write, &mut applied).await {
             Ok(()) => applied.changed_schedule |= is_schedule && is_apply,
             Err(error) => {
-                let (namespace, cluster) = (&cluster.names.namespace, &cluster.names.cluster);
+                let namespace = &cluster.names.namespace;
+                let cluster = &cluster.names.cluster;
                 warn!(namespace, cluster, ?component, "a write failed; retrying: {error:#}");
-                // Otherwise a later write depends on the earlier ones.
+                // In all other components, a later write depends on the earlier ones.
                 let is_independent = is_schedule || component == Component::Metadata;
                 stopped.extend((!is_independent).then_some(component));
                 applied.errors.push((component, error));
@@ -152,7 +164,9 @@ async fn execute(
     write: Write,
     applied: &mut ApplyResult,
 ) -> Result<()> {
-    let (namespace, nodes) = (&cluster.names.namespace, || nodes(connector, cluster, snapshot));
+    let namespace = &cluster.names.namespace;
+    let nodes = || node_clients(connector, cluster, snapshot);
+
     match write {
         Write::Apply { desired, live } => {
             let notice = put(client, namespace, &desired, live.as_ref()).await.map_err(classify)?;
@@ -164,19 +178,19 @@ async fn execute(
         Write::Patch(key, patch) => {
             api::patch(client, namespace, &key, &patch)
                 .await
-                .map_err(failed(format!("patching {key}")))?;
+                .map_err(request_error(format!("patching {key}")))?;
         }
         Write::CreateJob(job) => {
             let what = format!("creating Job {}", job.name_any());
-            api::create(client, &*job).await.map_err(failed(what))?;
+            api::create(client, &*job).await.map_err(request_error(what))?;
         }
         Write::DeleteJob(job) => {
             let what = format!("deleting Job {}", job.name_any());
-            api::delete_job(client, namespace, &job).await.map_err(failed(what))?;
+            api::delete_job(client, namespace, &job).await.map_err(request_error(what))?;
         }
         Write::CreateBackup(backup) => {
             let what = format!("creating CretoBackup {}", backup.name_any());
-            api::create(client, &*backup).await.map_err(failed(what))?;
+            api::create(client, &*backup).await.map_err(request_error(what))?;
         }
         Write::AuthorizeArchiver(reader) => authorize(nodes()?, reader).await?,
         Write::SetWatermark(watermark) => {
@@ -187,15 +201,21 @@ async fn execute(
     Ok(())
 }
 
-fn nodes(connector: &dyn Connector, cluster: &Cluster, snapshot: &Snapshot) -> Result<Nodes> {
+fn node_clients(
+    connector: &dyn Connector,
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+) -> Result<Nodes> {
     let name = cluster.names.control_key();
     let (_, key) = read_key(snapshot.secret(&name)?, &cluster.uid);
     let key = key.with_context(|| format!("Secret {name} with the control key is not usable"))?;
+
     let client = |ip| connector.archive(key.clone(), control_address(ip), None);
     let pods = snapshot.pods(&cluster.names.selector())?.into_iter();
     Ok(pods.filter_map(|pod| Some((pod.name_any(), client(running_ip(pod)?)))).collect())
 }
 
+/// Sends the watermark to all nodes. Returns the pruning status of those that respond in time.
 async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(String, PruningStatus)> {
     let request = &SetWatermark { source: WatermarkSource::Backup, watermark };
     let requests = nodes.into_iter().map(|(pod, client)| async move {
@@ -204,7 +224,8 @@ async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(Strin
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Fails only if no node accepts.
+/// Has all nodes admit the archiver whose key has the fingerprint `reader`, or dismiss the archiver
+/// if it is `None`. Fails only if no node accepts.
 async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
     let requests = nodes.into_iter().map(|(_, client)| async move {
         match reader {
@@ -213,11 +234,14 @@ async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
         }
         anyhow::Ok(())
     });
+
     let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
     result.map_err(|error| anyhow!("no node has admitted the archiver: {error}"))
 }
 
-/// Sends equal payloads to all nodes, because a Byzantine one may confirm what it has dropped.
+/// Records `events` in the ledger's admin topic.
+///
+/// All nodes get the same payloads, because a Byzantine one may confirm what it has dropped.
 async fn log_admin_events(
     clients: Nodes,
     clock: &Clock,
@@ -226,12 +250,16 @@ async fn log_admin_events(
 ) -> Result<()> {
     let quorum = cluster.status.quorum.as_ref().context("the quorum is unknown")?;
     ensure!(quorum.participating >= quorum.required, "the chain has no quorum");
-    let (key, valid_until_ms) = (rand::random(), clock.now_ms() + ADMIN_EVENT_VALIDITY_MS);
+
+    let key = rand::random();
+    let valid_until_ms = clock.now_ms() + ADMIN_EVENT_VALIDITY_MS;
     let request = &AdminEvents { key, valid_until_ms, events };
     let send = |(pod, client): (String, ArchiveClient)| async move {
         client.log_admin_events(request).await.context(pod)
     };
-    // The owner of only a part of the validators has no more nodes to ask.
+
+    // An owner of only a part of the validators cannot require more confirmations than it has
+    // nodes.
     let needed = usize::try_from(quorum.fault_tolerance + 1)?.min(clients.len()).max(1);
     let requests: Vec<_> = clients.into_iter().map(send).collect();
     timeout(ADMIN_EVENT_TIMEOUT, confirm(requests, needed))
@@ -245,7 +273,9 @@ async fn confirm(
     needed: usize,
 ) -> Result<()> {
     let mut requests: FuturesUnordered<_> = requests.into_iter().collect();
-    let (mut confirmed, mut failure) = (0, anyhow!("too few nodes run"));
+    let mut confirmed = 0;
+    let mut failure = anyhow!("too few nodes run");
+
     while confirmed < needed {
         match requests.next().await {
             Some(Ok(())) => confirmed += 1,

@@ -1,4 +1,10 @@
-//! Changes of the validators: the only place where the operator signs an order.
+//! Applies the steps that change a chain's validators or admins. No other code in the operator
+//! signs a reconfiguration.
+//!
+//! A reconfiguration needs the signatures of the admin keys, and the consent of each key that it
+//! concerns. Once the chain executes it, the next epoch begins: an epoch is a period with fixed
+//! validators and admins. If the chain has several owners, they exchange their signatures as files.
+//! A node that is to join first copies the chain as a learner, without a vote.
 
 use super::{
     Notice, StepError, api_error,
@@ -33,34 +39,36 @@ use std::{
 };
 use tracing::debug;
 
-/// How long an order is valid. After that it can no longer take effect, and the operator may give
-/// another one.
+/// How long a reconfiguration is valid. After that it can no longer take effect, and the operator
+/// may submit another one.
 pub(super) const ORDER_LIMIT: Duration = Duration::from_secs(15);
-/// How long an order that several owners sign is valid. This is an hour less than the chain allows,
-/// because the chain's clock may be behind ours.
+/// How long a reconfiguration that several owners sign is valid. This is an hour less than the
+/// chain allows, because the chain's clock may be behind ours.
 const SIGNED_WITHIN_MS: u64 = ORDER_VALID_MS - 3_600_000;
-/// How often the nodes are asked whether the next epoch began.
+/// How often the nodes are polled for the start of the next epoch.
 const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A change to which everybody but the admins has agreed.
-struct Agreed {
+/// A change with all consents, which lacks only the admins' signatures.
+struct ConsentedChange {
     change: Change,
-    /// The new node's word that it follows the chain.
+    /// The new node's statement that it follows the chain.
     ready: Option<Ready>,
     /// The signatures of the keys that the change concerns.
     consents: Vec<Signature>,
 }
 
-/// Has this operator's validators agree, if a change raises the protocol version.
-async fn all_agree(
-    seen: &Observation,
+/// Collects the consents of this operator's validators to a protocol upgrade. Returns none for any
+/// other change.
+async fn upgrade_consents(
+    observation: &Observation,
     epoch: &ProvenEpoch,
     change: &Change,
 ) -> Result<Vec<Signature>, StepError> {
     let Change::Upgrade { protocol } = change else { return Ok(Vec::new()) };
-    let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+
     let mut consents = Vec::new();
-    for node in validators(&seen.view, epoch) {
+    for node in validators(&observation.view, epoch) {
         let consent = nodes.consent(&node, epoch.validators.epoch, change).await;
         let (_, consent) = consent.map_err(|source| {
             let what = format!("asking {} to agree to protocol version {protocol}", node.pod);
@@ -71,233 +79,269 @@ async fn all_agree(
     Ok(consents)
 }
 
-/// Asks the node that gets a new key, or the next admin key, to agree to an order.
-async fn agree(
+/// Turns a planned reconfiguration into a concrete change, and collects the consents that it needs:
+/// for example that of a node that gets a new key, or that of the next admin key.
+async fn collect_consents(
     client: &Client,
-    seen: &Observation,
+    observation: &Observation,
     epoch: &ProvenEpoch,
-    order: &Reconfiguration,
-) -> Result<Agreed, StepError> {
-    let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    reconfiguration: &Reconfiguration,
+) -> Result<ConsentedChange, StepError> {
+    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
     let refused = |node: &Contact| {
         let what = format!("asking {} to agree to its new key", node.pod);
         move |source| StepError::ReconfigurationRejected { what, source }
     };
-    match &order.change {
+
+    match &reconfiguration.change {
         ReconfigurationKind::Change(change) => {
-            let consents = match &order.signed {
+            let consents = match &reconfiguration.signed {
                 Some(signed) => signed.consents.clone(),
-                None => all_agree(seen, epoch, change).await?,
+                None => upgrade_consents(observation, epoch, change).await?,
             };
-            Ok(Agreed { change: change.clone(), ready: None, consents })
+            Ok(ConsentedChange { change: change.clone(), ready: None, consents })
         }
         ReconfigurationKind::Joins(change, node) => {
-            let consent = nodes.consent(node, order.epoch, change).await;
+            let consent = nodes.consent(node, reconfiguration.epoch, change).await;
             let (ready, consent) = consent.map_err(refused(node))?;
-            Ok(Agreed { change: change.clone(), ready, consents: vec![consent] })
+            Ok(ConsentedChange { change: change.clone(), ready, consents: vec![consent] })
         }
         ReconfigurationKind::Owners(admins) => {
-            let signed = order.signed.as_ref();
+            let signed = reconfiguration.signed.as_ref();
             let consents = signed.map(|signed| signed.consents.clone()).unwrap_or_default();
-            Ok(Agreed { change: Change::RotateAdmins(admins.clone()), ready: None, consents })
+            Ok(ConsentedChange {
+                change: Change::RotateAdmins(admins.clone()),
+                ready: None,
+                consents,
+            })
         }
         ReconfigurationKind::NewKey(id, node) => {
-            let next = nodes.rotate(node, order.epoch, *id).await;
+            let next = nodes.rotate(node, reconfiguration.epoch, *id).await;
             let (key, consents) = next.map_err(refused(node))?;
-            Ok(Agreed { change: Change::Rotate { id: *id, key }, ready: None, consents })
+            Ok(ConsentedChange { change: Change::Rotate { id: *id, key }, ready: None, consents })
         }
         ReconfigurationKind::NewAdmin(key) => {
             let mut admins = epoch.validators.admins.clone();
-            let (former, _) = former_admin(client, &seen.view.cluster, &admins).await?;
-            if let Some(one) = admins.keys.iter_mut().find(|one| **one == former) {
-                one.clone_from(key);
+            let (former, _) = former_admin(client, &observation.view.cluster, &admins).await?;
+            if let Some(admin) = admins.keys.iter_mut().find(|admin| **admin == former) {
+                admin.clone_from(key);
             }
+
             let change = Change::RotateAdmins(admins.clone());
-            let message = Reconfig::new(order.epoch, 0, change.clone());
+            let message = Reconfig::new(reconfiguration.epoch, 0, change.clone());
             let message = message.consent_message(epoch.chain, None);
-            let signatures = sign(client, seen, &admins, &message).await?;
+            let signatures = sign(client, observation, &admins, &message).await?;
             let consents = signatures.into_iter().map(|(_, signature)| signature).collect();
-            Ok(Agreed { change, ready: None, consents })
+            Ok(ConsentedChange { change, ready: None, consents })
         }
     }
 }
 
-/// The admin key that was seen, and the epoch in which it signs.
-fn key_and_epoch(seen: &Observation) -> Result<(&PublicKey, &ProvenEpoch), StepError> {
-    match (&seen.view.admin_key, seen.view.epoch.as_deref()) {
+/// Returns the observed admin key, and the epoch in which it signs.
+fn key_and_epoch(observation: &Observation) -> Result<(&PublicKey, &ProvenEpoch), StepError> {
+    match (&observation.view.admin_key, observation.view.epoch.as_deref()) {
         (AdminKey::Present { key, .. }, Some(epoch)) => Ok((key, epoch)),
         _ => Err(StepError::AdminKeyChanged),
     }
 }
 
-/// Makes an order that is valid for this time.
+/// Builds a reconfiguration that expires `milliseconds` from now.
 fn valid_for(
     clock: &Clock,
     milliseconds: u64,
-    order: &Reconfiguration,
+    reconfiguration: &Reconfiguration,
     change: Change,
 ) -> Reconfig {
-    Reconfig::new(order.epoch, clock.now_ms().saturating_add(milliseconds), change)
+    Reconfig::new(reconfiguration.epoch, clock.now_ms().saturating_add(milliseconds), change)
 }
 
-/// Signs an order with the admin key, unless enough owners have signed it already.
+/// Signs a reconfiguration with the admin key, unless enough owners have signed it already.
 async fn signed(
     client: &Client,
-    seen: &Observation,
+    observation: &Observation,
     epoch: &ProvenEpoch,
-    order: &Reconfiguration,
-    agreed: Agreed,
+    reconfiguration: &Reconfiguration,
+    consented: ConsentedChange,
 ) -> Result<SignedReconfig, StepError> {
-    let Agreed { change, ready, consents } = agreed;
-    if let Some(signed) = &order.signed {
+    let ConsentedChange { change, ready, consents } = consented;
+    if let Some(signed) = &reconfiguration.signed {
         return Ok(SignedReconfig { ready, consents, ..signed.clone() });
     }
-    let valid = u64::try_from(ORDER_LIMIT.as_millis()).unwrap_or_default();
-    let reconfig = valid_for(&seen.clock, valid, order, change);
+
+    let validity_ms = u64::try_from(ORDER_LIMIT.as_millis()).unwrap_or_default();
+    let reconfig = valid_for(&observation.clock, validity_ms, reconfiguration, change);
     let message = reconfig.signing_message(epoch.chain);
     let policy = &epoch.validators.admins;
-    let admins = if matches!(order.change, ReconfigurationKind::NewAdmin(_)) {
-        sign_as_former(client, &seen.view.cluster, policy, &message).await?
+    let admins = if matches!(reconfiguration.change, ReconfigurationKind::NewAdmin(_)) {
+        sign_as_former(client, &observation.view.cluster, policy, &message).await?
     } else {
-        sign(client, seen, policy, &message).await?
+        sign(client, observation, policy, &message).await?
     };
     Ok(SignedReconfig { reconfig, admins, ready, consents })
 }
 
-/// Signs an order for the first time, and writes it into a file for the other owners. A new node is
-/// not asked yet whether it is ready, because its answer is only valid for a minute.
+/// Signs a reconfiguration as its proposer, and writes it into a file for the other owners.
+///
+/// A new node is not asked yet whether it is ready, because its statement is only valid for a
+/// minute.
 pub(super) async fn request_signatures(
     client: &Client,
-    seen: &Observation,
-    order: &Reconfiguration,
+    observation: &Observation,
+    reconfiguration: &Reconfiguration,
 ) -> Result<Option<Notice>, StepError> {
-    let (key, epoch) = key_and_epoch(seen)?;
-    let change = match &order.change {
+    let (key, epoch) = key_and_epoch(observation)?;
+    let change = match &reconfiguration.change {
         ReconfigurationKind::Joins(change, _) | ReconfigurationKind::Change(change) => {
             change.clone()
         }
         ReconfigurationKind::NewKey(..)
         | ReconfigurationKind::NewAdmin(_)
-        | ReconfigurationKind::Owners(_) => agree(client, seen, epoch, order).await?.change,
+        | ReconfigurationKind::Owners(_) => {
+            collect_consents(client, observation, epoch, reconfiguration).await?.change
+        }
     };
-    let reconfig = valid_for(&seen.clock, SIGNED_WITHIN_MS, order, change);
+
+    let reconfig = valid_for(&observation.clock, SIGNED_WITHIN_MS, reconfiguration, change);
     let message = reconfig.signing_message(epoch.chain);
-    let admins = sign(client, seen, &policy_with(key, epoch), &message).await?;
+    let admins = sign(client, observation, &policy_with(key, epoch), &message).await?;
     if admins.is_empty() {
         return Err(StepError::AdminKeyChanged);
     }
-    let consents = all_agree(seen, epoch, &reconfig.change).await?;
+
+    let consents = upgrade_consents(observation, epoch, &reconfig.change).await?;
     let signed = SignedReconfig { reconfig, admins, ready: None, consents };
-    let file = seen.view.cluster.names.order();
+
+    let file = observation.view.cluster.names.order();
     let note = format!(
         "{}: send {file} to the other owners, who have to sign it as well",
-        order.description
+        reconfiguration.description
     );
-    write(client, &seen.view, file, &encode(&signed)).await?;
-    Ok(Some(order_signed(note)))
+    write(client, &observation.view, file, &encode(&signed)).await?;
+    Ok(Some(signed_notice(note)))
 }
 
-/// Signs the order of another owner, or agrees to it as a new owner. Writes the signature into a
-/// file for the owner who asks.
+/// Signs another owner's reconfiguration, or consents to it as a new owner. Writes the signature
+/// into a file for the proposer.
 pub(super) async fn sign_reconfiguration(
     client: &Client,
-    seen: &Observation,
-    order: &Reconfig,
+    observation: &Observation,
+    reconfiguration: &Reconfig,
 ) -> Result<Option<Notice>, StepError> {
-    let (key, epoch) = key_and_epoch(seen)?;
-    let (admins, message) = share_of(key, order, epoch);
-    let signatures = sign(client, seen, admins, &message).await?;
+    let (key, epoch) = key_and_epoch(observation)?;
+    let (admins, message) = share_of(key, reconfiguration, epoch);
+    let signatures = sign(client, observation, admins, &message).await?;
     let approval = if epoch.validators.admins.holds(key) {
-        Approval { admins: signatures, consents: all_agree(seen, epoch, &order.change).await? }
+        Approval {
+            admins: signatures,
+            consents: upgrade_consents(observation, epoch, &reconfiguration.change).await?,
+        }
     } else {
         let consents = signatures.into_iter().map(|(_, signature)| signature).collect();
         Approval { admins: Vec::new(), consents }
     };
-    let file = seen.view.cluster.names.approval();
-    let id = Hash::of_bytes(&order.signing_message(epoch.chain));
+
+    let file = observation.view.cluster.names.approval();
+    let id = Hash::of_bytes(&reconfiguration.signing_message(epoch.chain));
     let note = format!(
         "the admin key signed reconfiguration {id}; send {file} to the owner who proposed it"
     );
-    write(client, &seen.view, file, &encode(&approval)).await?;
-    Ok(Some(order_signed(note)))
+    write(client, &observation.view, file, &encode(&approval)).await?;
+    Ok(Some(signed_notice(note)))
 }
 
-fn order_signed(note: String) -> Notice {
+fn signed_notice(note: String) -> Notice {
     Notice { reason: "OrderSigned", action: "Sign", note, warning: false, related: None }
 }
 
-/// Hands an order to the validators and waits until the next epoch begins, or the order is void.
+/// Submits a reconfiguration to the validators, and waits until the next epoch begins or
+/// [`ORDER_LIMIT`] has passed.
 pub(super) async fn reconfigure(
     client: &Client,
-    seen: &Observation,
-    order: &Reconfiguration,
+    observation: &Observation,
+    reconfiguration: &Reconfiguration,
 ) -> Result<Option<Notice>, StepError> {
-    let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-    let (key, epoch) = key_and_epoch(seen)?;
-    let exchanges = matches!(order.change, ReconfigurationKind::NewAdmin(_));
-    if !exchanges && !epoch.validators.admins.holds(key) {
+    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let (key, epoch) = key_and_epoch(observation)?;
+    let replaces_admin = matches!(reconfiguration.change, ReconfigurationKind::NewAdmin(_));
+    if !replaces_admin && !epoch.validators.admins.holds(key) {
         return Err(StepError::AdminKeyChanged);
     }
-    let agreed = agree(client, seen, epoch, order).await?;
-    // The order is valid from now on, also while a signer takes its time.
-    let began = Instant::now();
-    let signed = signed(client, seen, epoch, order, agreed).await?;
-    // Give the order to w validators. At least one of them is honest and passes it on.
-    let told = order.validators.iter().take(epoch.validators.quorum().w);
-    let answers = join_all(told.map(|to| nodes.reconfigure(to, &signed))).await;
-    // A node that gave no answer may have taken it.
-    let is_refusal = |answer: &Result<(), NodeError>| {
-        matches!(answer, Err(NodeError::Control(ControlError::Refused { .. })))
+
+    let consented = collect_consents(client, observation, epoch, reconfiguration).await?;
+    // The validity starts now, and includes the time that an external signer takes.
+    let started = Instant::now();
+    let signed = signed(client, observation, epoch, reconfiguration, consented).await?;
+
+    // Submit it to a weak quorum (w validators). At least one of them is honest and passes it on.
+    let recipients = reconfiguration.validators.iter().take(epoch.validators.quorum().w);
+    let responses =
+        join_all(recipients.map(|validator| nodes.reconfigure(validator, &signed))).await;
+
+    // A node that did not respond may have accepted it, so only explicit rejections are final.
+    let is_rejection = |response: &Result<(), NodeError>| {
+        matches!(response, Err(NodeError::Control(ControlError::Refused { .. })))
     };
-    let refused = answers.iter().all(is_refusal);
-    if answers.iter().all(Result::is_err)
-        && let Some(source) = answers.into_iter().find_map(Result::err)
+    let all_rejected = responses.iter().all(is_rejection);
+    if responses.iter().all(Result::is_err)
+        && let Some(source) = responses.into_iter().find_map(Result::err)
     {
-        let what = format!("submitting the reconfiguration ({})", order.description);
-        return Err(if refused {
+        let what = format!("submitting the reconfiguration ({})", reconfiguration.description);
+        return Err(if all_rejected {
             StepError::ReconfigurationRejected { what, source }
         } else {
             StepError::Node { what, source }
         });
     }
-    let needed = seen.view.needed(&epoch.validators);
-    while began.elapsed() < ORDER_LIMIT {
+
+    let needed = observation.view.needed(&epoch.validators);
+    while started.elapsed() < ORDER_LIMIT {
         tokio::time::sleep(EPOCH_POLL_INTERVAL).await;
-        let looks = join_all(order.validators.iter().map(|one| nodes.identify(one.address))).await;
-        let arrived = order.validators.iter().zip(looks).filter(|(one, look)| {
-            matches!(look, Ok((key, status)) if *key == one.key && status.epoch > order.epoch.0)
+
+        let validators = &reconfiguration.validators;
+        let polls =
+            join_all(validators.iter().map(|validator| nodes.identify(validator.address))).await;
+        let in_next_epoch = validators.iter().zip(polls).filter(|(validator, poll)| {
+            let Ok((key, status)) = poll else { return false };
+            *key == validator.key && status.epoch > reconfiguration.epoch.0
         });
-        let arrived = arrived.count();
-        if arrived >= needed {
+        let in_next_epoch = in_next_epoch.count();
+        if in_next_epoch >= needed {
             return Ok(Some(Notice {
                 reason: "ValidatorsChanged",
                 action: "Reconfigure",
-                note: format!("{}; epoch {} begins", order.description, order.epoch.next()),
+                note: format!(
+                    "{}; epoch {} begins",
+                    reconfiguration.description,
+                    reconfiguration.epoch.next()
+                ),
                 warning: false,
                 related: None,
             }));
         }
     }
-    Err(StepError::NotCarriedOut(order.description.clone()))
+    Err(StepError::NotCarriedOut(reconfiguration.description.clone()))
 }
 
-/// Has the validators let learners copy the chain. One that does not answer is told in the next
-/// pass; any other will do meanwhile.
+/// Tells the validators to let these learners copy the chain.
+///
+/// A validator that does not respond is told in the next reconcile. Any other one will do
+/// meanwhile.
 pub(super) async fn admit_learners(
-    seen: &Observation,
+    observation: &Observation,
     members: &[Contact],
     learners: &[PublicKey],
 ) -> Result<(), StepError> {
-    let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-    let told = members.iter().map(|one| nodes.admit_learners(one, learners));
-    for (member, answer) in members.iter().zip(join_all(told).await) {
-        if let Err(error) = answer {
+    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let requests = members.iter().map(|member| nodes.admit_learners(member, learners));
+    for (member, response) in members.iter().zip(join_all(requests).await) {
+        if let Err(error) = response {
             debug!(pod = member.pod, %error, "rejected the learners");
         }
     }
     Ok(())
 }
 
+/// Records on the genesis ConfigMap which pods are validators.
 pub(super) async fn note_validators(
     client: &Client,
     cluster: &Cluster,
@@ -307,7 +351,7 @@ pub(super) async fn note_validators(
     note(client, cluster, VALIDATORS, &text).await
 }
 
-/// Writes a note on the genesis, for a later CretoCluster.
+/// Sets an annotation on the genesis ConfigMap, for a later CretoCluster that adopts the chain.
 pub(super) async fn note(
     client: &Client,
     cluster: &Cluster,
@@ -323,6 +367,7 @@ pub(super) async fn note(
     Ok(())
 }
 
+/// Labels a volume claim as retired in the given epoch, or removes the label.
 pub(super) async fn mark_volume(
     client: &Client,
     namespace: &str,

@@ -1,6 +1,12 @@
-//! All output of a pass. Every irreversible step has a precondition: `create` fails if the object
-//! is there, a pod is taken away only by its UID, and evicted where the quorum depends on it. So a
-//! second operator, or this one after a crash, does no harm.
+//! The apply stage of a reconcile: it executes the plan's steps against the API server and the
+//! nodes.
+//!
+//! Invariant: every irreversible step has a precondition. A `create` fails if the object exists. A
+//! pod is removed only by its UID, and is evicted rather than deleted if the quorum depends on it.
+//! So a second operator, or this one after a crash, does no harm.
+//!
+//! The genesis is the signed document that starts a chain. A reconfiguration changes the chain's
+//! validators or admins, and begins a new epoch. The admin key signs both.
 
 mod bootstrap;
 mod ceremony;
@@ -50,15 +56,15 @@ use membership::{
 };
 use serde_json::json;
 
-/// HTTP's word for an eviction that a PodDisruptionBudget forbids.
+/// The HTTP status of an eviction that a PodDisruptionBudget forbids.
 const TOO_MANY_REQUESTS: u16 = 429;
 
-/// What came of the steps of a plan.
+/// The outcome of a plan's steps.
 #[derive(Debug, Default)]
 pub struct ApplyResult {
     /// The errors of the steps that failed.
     pub errors: Vec<std::sync::Arc<StepError>>,
-    /// Whether they began to fail a short while ago, so that they may succeed soon.
+    /// Whether the steps began to fail only recently, so that a retry may succeed soon.
     pub retries: bool,
     /// Why the API server did not evict the pod that was to be replaced.
     pub eviction_waits: Option<String>,
@@ -67,60 +73,61 @@ pub struct ApplyResult {
 }
 
 impl ApplyResult {
-    /// The errors in one sentence, if there are any.
+    /// Joins the errors into one message, if there are any.
     #[must_use]
     pub fn failures(&self) -> Option<String> {
         self.errors.iter().map(ToString::to_string).reduce(|all, next| format!("{all}; {next}"))
     }
 }
 
-/// Why a step was not done.
+/// Why a step failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// The API server says no.
+    /// A request to the API server failed.
     #[error("{what}: {}", Failure::of_request(source))]
     Api {
-        /// The attempt.
+        /// The operation that was attempted.
         what: String,
-        /// The answer.
+        /// The error of the request.
         #[source]
         source: Box<kube::Error>,
     },
-    /// A node says no.
+    /// A request to a node failed.
     #[error("{what}: {source}")]
     Node {
-        /// The attempt.
+        /// The operation that was attempted.
         what: String,
-        /// The answer.
+        /// The error of the request.
         source: NodeError,
     },
-    /// The nodes refuse their part in an order, so that there is none.
+    /// The nodes rejected a reconfiguration or withheld their consent, so none is in force.
     #[error("{what}: {source}")]
     ReconfigurationRejected {
-        /// The attempt.
+        /// The operation that was attempted.
         what: String,
-        /// The answer.
+        /// The error of the request.
         source: NodeError,
     },
-    /// The PodDisruptionBudget keeps the pod: somebody else took one away. Not a failure.
+    /// The PodDisruptionBudget forbids the eviction, because another pod was just disrupted. This
+    /// does not count as a failure.
     #[error("the API server does not evict {pod} now: {why}")]
     Fenced {
         /// The pod.
         pod: String,
-        /// The answer.
+        /// The API server's message.
         why: String,
     },
-    /// The object is somebody else's.
+    /// An object of this name exists, and belongs to somebody else.
     #[error("{0} exists but does not belong to this CretoCluster; delete or rename it")]
     NameConflict(Key),
-    /// No key could be made.
+    /// No key could be generated.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A Secret stands under the name of a key, and the plan saw no key in it.
+    /// A Secret with the name of a key exists, but the plan found no key in it.
     #[error("Secret {0} exists but holds no key; delete it, and it is recreated")]
     NoKey(String),
-    /// An order was handed in, and no next epoch began in time. It has expired, unless several owners
-    /// signed it.
+    /// A reconfiguration was submitted, and the next epoch did not begin in time. It has expired,
+    /// unless several owners signed it.
     #[error(
         "the validators did not execute this reconfiguration within {limit} s: {0}; retrying",
         limit = ORDER_LIMIT.as_secs()
@@ -129,12 +136,12 @@ pub enum StepError {
     /// The signer of the admin key gave no signature.
     #[error("the signer {url} of the admin key gave no signature: {source}; retrying")]
     Signer {
-        /// Its address.
+        /// The signer's URL.
         url: String,
         /// The reason.
         source: SignerError,
     },
-    /// The named holder of the present admin key does not sign with it for the next one.
+    /// The admin key is to be replaced, but the named holder of the current key did not sign.
     #[error(
         "{holder}, does not sign with the chain's present admin key {needed}: {why}; name the \
         Secret or the signer that has it"
@@ -147,10 +154,10 @@ pub enum StepError {
         /// The reason.
         why: String,
     },
-    /// The plan needs the admin key, and it is not the one that the plan was made with.
+    /// The step needs the admin key or the control key, which is not the one that the plan assumed.
     #[error("the admin key or the control key changed meanwhile; retrying")]
     AdminKeyChanged,
-    /// The nodes' answers make no genesis.
+    /// The nodes' attestations do not make a valid genesis.
     #[error(
         "no genesis is created, because it would not be valid: {0}; two pods with one key share a \
         copied volume: delete the volume of one of them, and its pod"
@@ -172,27 +179,28 @@ impl From<&StepError> for Failure {
     }
 }
 
+/// Returns a function for `map_err` that adds the attempted operation to a request's error.
 pub(crate) fn api_error(what: impl Into<String>) -> impl FnOnce(kube::Error) -> StepError {
     let what = what.into();
     move |source| StepError::Api { what, source: Box::new(source) }
 }
 
-/// Does one step.
+/// Executes one step, and returns the Event to publish about it, if any.
 ///
 /// # Errors
-/// Why it was not done; the next pass tries again.
+/// If the step failed. The next reconcile tries again.
 pub async fn apply(
     client: &Client,
-    seen: &Observation,
+    observation: &Observation,
     step: &Step,
 ) -> Result<Option<Notice>, StepError> {
-    let namespace = seen.view.cluster.names.namespace.as_str();
+    let namespace = observation.view.cluster.names.namespace.as_str();
     match step {
-        Step::CreateAdminKey => create_admin_key(client, &seen.view).await,
-        Step::CreateControlKey => create_control_key(client, &seen.view).await,
-        Step::CreateGatewayKey => create_gateway_key(client, &seen.view).await,
+        Step::CreateAdminKey => create_admin_key(client, &observation.view).await,
+        Step::CreateControlKey => create_control_key(client, &observation.view).await,
+        Step::CreateGatewayKey => create_gateway_key(client, &observation.view).await,
         Step::Apply { desired, .. } => {
-            put(client, namespace, desired, seen.view.live.get(&desired.key)).await
+            put(client, namespace, desired, observation.view.live.get(&desired.key)).await
         }
         Step::RecreateStatefulSet { desired, uid } => {
             put::recreate(client, namespace, desired, uid).await
@@ -207,32 +215,33 @@ pub async fn apply(
             Ok(None)
         }
         Step::SetRetention { part, goes } => {
-            set_retention(client, &seen.view.cluster, part, *goes).await?;
+            set_retention(client, &observation.view.cluster, part, *goes).await?;
             Ok(None)
         }
         Step::RetryPods { now_ms } => {
             let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
             let patch = json!({ "metadata": { "annotations": { RETRY: now_ms.to_string() } } });
-            let name = &seen.view.cluster.names.cluster;
+            let name = &observation.view.cluster.names.cluster;
             sets.patch_metadata(name, &merging(), &Patch::Merge(&patch))
                 .await
                 .map_err(api_error("retrying pod creation"))?;
             Ok(None)
         }
-        Step::CreateGenesis(genesis) => create_genesis(client, seen, genesis).await,
-        Step::WriteOffer(offer) => write_offer(client, &seen.view, offer).await,
-        Step::SignGenesis(genesis) => sign_genesis(client, seen, genesis).await,
-        Step::KeepGenesis(genesis) => keep_genesis(client, &seen.view, genesis).await,
+        Step::CreateGenesis(genesis) => create_genesis(client, observation, genesis).await,
+        Step::WriteOffer(offer) => write_offer(client, &observation.view, offer).await,
+        Step::SignGenesis(genesis) => sign_genesis(client, observation, genesis).await,
+        Step::KeepGenesis(genesis) => keep_genesis(client, &observation.view, genesis).await,
         Step::RestoreGenesis { genesis, created_for } => {
-            restore_genesis(client, &seen.view, genesis, created_for).await
+            restore_genesis(client, &observation.view, genesis, created_for).await
         }
         Step::PushGenesis { to, genesis, learner } => {
-            let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
             let what = || format!("sending {} the genesis", to.pod);
-            if let Some(key) = crate::cluster::plan::initial_key(&seen.view) {
+            if let Some(key) = crate::cluster::plan::initial_key(&observation.view) {
                 let closed = nodes.admit_gateway(to, Some(key)).await;
                 closed.map_err(|source| StepError::Node { what: what(), source })?;
             }
+
             nodes
                 .put_genesis(to, genesis, *learner)
                 .await
@@ -240,35 +249,41 @@ pub async fn apply(
             Ok(None)
         }
         Step::AdmitLearners { members, learners } => {
-            admit_learners(seen, members, learners).await?;
+            admit_learners(observation, members, learners).await?;
             Ok(None)
         }
         Step::Rejoin { to, sequence } => {
-            let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
             let what = format!("letting {} rejoin", to.pod);
             nodes.rejoin(to, *sequence).await.map_err(|source| StepError::Node { what, source })?;
             Ok(None)
         }
         Step::AdmitGateway { to, key } => {
-            let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
             let what = || format!("configuring access to port 8080 of {}", to.pod);
-            let told = nodes.admit_gateway(to, *key).await;
-            told.map_err(|source| StepError::Node { what: what(), source })?;
+            let result = nodes.admit_gateway(to, *key).await;
+            result.map_err(|source| StepError::Node { what: what(), source })?;
             Ok(None)
         }
-        Step::Reconfigure(order) => reconfigure(client, seen, order).await,
-        Step::RequestSignatures(order) => request_signatures(client, seen, order).await,
-        Step::SignReconfiguration(order) => sign_reconfiguration(client, seen, order).await,
+        Step::Reconfigure(reconfiguration) => {
+            reconfigure(client, observation, reconfiguration).await
+        }
+        Step::RequestSignatures(reconfiguration) => {
+            request_signatures(client, observation, reconfiguration).await
+        }
+        Step::SignReconfiguration(reconfiguration) => {
+            sign_reconfiguration(client, observation, reconfiguration).await
+        }
         Step::NoteValidators(ordinals) => {
-            note_validators(client, &seen.view.cluster, ordinals).await?;
+            note_validators(client, &observation.view.cluster, ordinals).await?;
             Ok(None)
         }
         Step::NoteSafeguards(json) => {
-            note(client, &seen.view.cluster, SAFEGUARDS, json).await?;
+            note(client, &observation.view.cluster, SAFEGUARDS, json).await?;
             Ok(None)
         }
         Step::NoteImage(image) => {
-            note(client, &seen.view.cluster, IMAGE, image).await?;
+            note(client, &observation.view.cluster, IMAGE, image).await?;
             Ok(None)
         }
         Step::MarkVolume { claim, retired } => {
@@ -283,6 +298,7 @@ pub async fn apply(
                 .patch(claim, &merging(), &Patch::Merge(&patch))
                 .await
                 .map_err(api_error(what))?;
+
             Ok(Some(Notice {
                 reason: "VolumeGrows",
                 action: "Expand",
@@ -291,7 +307,7 @@ pub async fn apply(
                 related: None,
             }))
         }
-        Step::ReplacePod { pod, uid, how, why, volume, .. } => {
+        Step::ReplacePod { pod, uid, how, why: reason, volume, .. } => {
             let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
             let result = match how {
                 Removal::Evict => evict(&pods, pod, uid).await,
@@ -299,7 +315,7 @@ pub async fn apply(
             };
             match result {
                 Ok(()) => {}
-                // Another one by now, or gone: what we wanted.
+                // The pod is gone or was replaced already, which is the desired outcome.
                 Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
                     return Ok(None);
                 }
@@ -311,10 +327,11 @@ pub async fn apply(
                 }
                 Err(error) => return Err(api_error(format!("replacing pod {pod}"))(error)),
             }
+
             if let Some((claim, uid)) = volume {
                 delete_claim(client, namespace, claim, uid).await?;
             }
-            let note = format!("{pod} is replaced: {why}");
+            let note = format!("{pod} is replaced: {reason}");
             Ok(Some(Notice {
                 reason: "PodReplaced",
                 action: "Replace",
@@ -326,8 +343,10 @@ pub async fn apply(
     }
 }
 
-/// Evicts a pod if it is still this one. Not by the library's own call: that writes
-/// `delete_options` instead of `deleteOptions`, and the API server would ignore the precondition.
+/// Evicts a pod, provided that it still has this UID.
+///
+/// `Api::evict` is not used: it writes `delete_options` instead of `deleteOptions`, so the API
+/// server would ignore the precondition.
 async fn evict(pods: &Api<Pod>, pod: &str, uid: &str) -> Result<(), kube::Error> {
     let eviction = Eviction {
         metadata: ObjectMeta { name: Some(pod.to_string()), ..ObjectMeta::default() },
@@ -339,17 +358,19 @@ async fn evict(pods: &Api<Pod>, pod: &str, uid: &str) -> Result<(), kube::Error>
             ..DeleteOptions::default()
         }),
     };
-    let answer = pods.create_subresource("eviction", pod, &created_by(), &eviction).await;
-    answer.map(|_: serde_json::Value| ())
+
+    let response = pods.create_subresource("eviction", pod, &created_by(), &eviction).await;
+    response.map(|_: serde_json::Value| ())
 }
 
+/// Deletes a pod regardless of the PodDisruptionBudget, provided that it still has this UID.
 async fn delete(pods: &Api<Pod>, pod: &str, uid: &str) -> Result<(), kube::Error> {
     let preconditions = Preconditions { uid: Some(uid.to_string()), resource_version: None };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     pods.delete(pod, &parameters).await.map(|_| ())
 }
 
-/// Deletes a volume claim if it is still this one. It goes once no pod uses it.
+/// Deletes a volume claim, provided that it still has this UID. It disappears once no pod uses it.
 async fn delete_claim(
     client: &Client,
     namespace: &str,
@@ -361,16 +382,18 @@ async fn delete_claim(
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     match claims.delete(claim, &parameters).await {
         Ok(_) => Ok(()),
-        // Another one by now, or gone: as wanted.
+        // The claim is gone or was replaced already, which is the desired outcome.
         Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
         Err(error) => Err(api_error(format!("deleting PersistentVolumeClaim {claim}"))(error)),
     }
 }
 
+/// Returns patch parameters with the operator as the field manager.
 fn merging() -> PatchParams {
     PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() }
 }
 
+/// Returns parameters for a create or a replace, with the operator as the field manager.
 fn created_by() -> PostParams {
     PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() }
 }

@@ -1,4 +1,7 @@
-//! Makes an object exactly as it is wanted, or removes it.
+//! Creates, replaces and deletes the Kubernetes objects that a cluster owns, in the apply stage.
+//!
+//! An object is replaced rather than patched, so that fields that somebody added are reverted too.
+//! Manual edits, changes by admission webhooks and a competing operator are reported as Events.
 
 use super::{Notice, StepError, api_error, created_by, merging};
 use crate::{
@@ -14,25 +17,30 @@ use kube::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How often a write is tried again because somebody else wrote in between.
-const CONFLICTS: usize = 3;
+/// How often a write is retried after a conflict with a concurrent write.
+const MAX_CONFLICT_RETRIES: usize = 3;
 /// The garbage collector gets this many polls to orphan the dependents of an object.
 const ORPHAN_POLLS: usize = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Makes an object as it is wanted, exactly: creates it, or replaces all of it that is ours. Then
-/// notes on it what the API server made of that, so that any later change is seen.
+/// Creates an object, or replaces all of it that the operator owns. `observed` is the live object,
+/// if there is one.
+///
+/// It then annotates the object with a hash of what the API server stored, so that any later change
+/// is detected.
 pub(crate) async fn put(
     client: &Client,
     namespace: &str,
     desired: &DesiredObject,
-    seen: Option<&Value>,
+    observed: Option<&Value>,
 ) -> Result<Option<Notice>, StepError> {
-    let (kind, name) = (desired.key.kind, &desired.key.name);
+    let kind = desired.key.kind;
+    let name = &desired.key.name;
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
-    let what = || api_error(format!("applying {}", desired.key));
-    let mut before = seen.cloned();
-    let mut tries = 0;
+    let to_error = || api_error(format!("applying {}", desired.key));
+
+    let mut before = observed.cloned();
+    let mut conflicts = 0;
     let after = loop {
         let result = match &before {
             None => {
@@ -47,12 +55,13 @@ pub(crate) async fn put(
         match result {
             Ok(after) => break serde_json::to_value(after)?,
             Err(kube::Error::Api(status)) if status.is_conflict() && before.is_some() => {
-                tries += 1;
-                if tries > CONFLICTS {
-                    return Err(what()(kube::Error::Api(status)));
+                conflicts += 1;
+                if conflicts > MAX_CONFLICT_RETRIES {
+                    return Err(to_error()(kube::Error::Api(status)));
                 }
-                let Some(live) = api.get_opt(name).await.map_err(what())? else {
-                    // Gone: the next look makes it.
+
+                let Some(live) = api.get_opt(name).await.map_err(to_error())? else {
+                    // The object was deleted. The next reconcile creates it.
                     return Ok(None);
                 };
                 let live = serde_json::to_value(live)?;
@@ -62,18 +71,19 @@ pub(crate) async fn put(
                 }
                 before = Some(live);
             }
-            // Somebody was faster: the next look tells whose it is.
+            // Somebody created it first. The next reconcile finds out who owns it.
             Err(kube::Error::Api(status)) if status.is_already_exists() => return Ok(None),
-            Err(error) => return Err(what()(error)),
+            Err(error) => return Err(to_error()(error)),
         }
     };
+
     let hash = resources::admitted(desired, &after);
-    if after.pointer("/metadata/annotations").and_then(|all| all.get(ADMITTED))
-        != Some(&json!(hash))
-    {
+    let recorded = after.pointer("/metadata/annotations").and_then(|all| all.get(ADMITTED));
+    if recorded != Some(&json!(hash)) {
         let patch = json!({ "metadata": { "annotations": { ADMITTED: hash } } });
-        api.patch_metadata(name, &merging(), &Patch::Merge(&patch)).await.map_err(what())?;
+        api.patch_metadata(name, &merging(), &Patch::Merge(&patch)).await.map_err(to_error())?;
     }
+
     Ok(edit_notice(namespace, desired, before.as_ref(), &after)
         .or_else(|| conflict_notice(namespace, desired, before.as_ref()))
         .or_else(|| admission_notice(namespace, desired, &after)))
@@ -89,18 +99,22 @@ pub(super) async fn recreate(
 ) -> Result<Option<Notice>, StepError> {
     let Key { kind, name } = &desired.key;
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
-    let what = || api_error(format!("recreating {}", desired.key));
-    // Validation and admission come before the check of the name. The old object frees its quota.
+    let to_error = || api_error(format!("recreating {}", desired.key));
+
+    // A dry run first, so that nothing is deleted that cannot be recreated. Validation and
+    // admission come before the check of the name, and deleting the old object frees its quota.
     let dry_run = PostParams { dry_run: true, ..created_by() };
     match api.create(&dry_run, &serde_json::from_value(desired.object.clone())?).await {
         Err(kube::Error::Api(status))
             if status.is_already_exists() || status.message.contains("exceeded quota") => {}
-        result => drop(result.map_err(what())?),
+        result => drop(result.map_err(to_error())?),
     }
-    let same = Preconditions { uid: Some(uid.into()), resource_version: None };
-    api.delete(name, &DeleteParams::orphan().preconditions(same)).await.map_err(what())?;
+
+    let same_uid = Preconditions { uid: Some(uid.into()), resource_version: None };
+    api.delete(name, &DeleteParams::orphan().preconditions(same_uid)).await.map_err(to_error())?;
+
     for _ in 0..ORPHAN_POLLS {
-        if api.get_opt(name).await.map_err(what())?.is_none() {
+        if api.get_opt(name).await.map_err(to_error())?.is_none() {
             return put(client, namespace, desired, None).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -108,7 +122,7 @@ pub(super) async fn recreate(
     Ok(None)
 }
 
-/// Deletes an object if it is still this one.
+/// Deletes an object, provided that it still has this UID.
 pub(crate) async fn remove(
     client: &Client,
     namespace: &str,
@@ -120,15 +134,16 @@ pub(crate) async fn remove(
     let preconditions = Preconditions { uid: Some(uid.to_string()), resource_version: None };
     let parameters =
         DeleteParams { preconditions: Some(preconditions), ..DeleteParams::background() };
+
     match api.delete(&key.name, &parameters).await {
         Ok(_) => Ok(()),
-        // Another one by now, or gone: what we wanted.
+        // The object is gone or was replaced already, which is the desired outcome.
         Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
         Err(error) => Err(api_error(format!("removing {key}"))(error)),
     }
 }
 
-/// The notice about an edit by hand, if that is why the object was put back.
+/// Returns the Event about a manual edit, if the write has reverted one.
 fn edit_notice(
     namespace: &str,
     desired: &DesiredObject,
@@ -139,6 +154,7 @@ fn edit_notice(
     let kind = desired.key.kind;
     let edit = drift::change(&resources::closed(kind, before), &resources::closed(kind, after))
         .or_else(|| drift::difference(&metadata(&desired.object), &metadata(before)))?;
+
     Some(Notice {
         reason: "DriftRepaired",
         action: "Apply",
@@ -152,8 +168,8 @@ fn edit_notice(
     })
 }
 
-/// The notice about another operator. The NetworkPolicy of the control port names the namespace of
-/// the operator that wrote it last.
+/// Returns the Event about another operator, if the write has overwritten its object. The
+/// NetworkPolicy of the control port names the namespace of the operator that wrote it last.
 fn conflict_notice(
     namespace: &str,
     desired: &DesiredObject,
@@ -163,6 +179,7 @@ fn conflict_notice(
         "/spec/ingress/0/from/0/namespaceSelector/matchLabels/kubernetes.io~1metadata.name";
     let ours = desired.object.pointer(OPERATOR)?.as_str()?;
     let other = before?.pointer(OPERATOR)?.as_str().filter(|other| *other != ours)?;
+
     Some(Notice {
         reason: "OperatorConflict",
         action: "Apply",
@@ -177,11 +194,12 @@ fn conflict_notice(
     })
 }
 
-/// The notice about a change by admission, if there was one.
+/// Returns the Event about a change by an admission webhook, if there was one.
 fn admission_notice(namespace: &str, desired: &DesiredObject, after: &Value) -> Option<Notice> {
     let closed = |object: &Value| resources::closed(desired.key.kind, object);
     let change = drift::difference(&closed(&desired.object), &closed(after))
         .or_else(|| drift::difference(&metadata(&desired.object), &metadata(after)))?;
+
     Some(Notice {
         reason: "ChangedOnAdmission",
         action: "Apply",
@@ -195,7 +213,7 @@ fn admission_notice(namespace: &str, desired: &DesiredObject, after: &Value) -> 
     })
 }
 
-/// An object with its metadata alone.
+/// Returns a copy of `object` that has only its metadata.
 fn metadata(object: &Value) -> Value {
     json!({ "metadata": object.get("metadata") })
 }

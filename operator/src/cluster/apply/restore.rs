@@ -1,4 +1,8 @@
-//! Carries out the steps of a restore.
+//! Applies one step of a restore, which precedes the bootstrap of a chain that starts from a
+//! backup.
+//!
+//! A Job writes the backup into the nodes' volumes. It has a key of its own, which the operator
+//! authorizes on each node with the control key.
 
 use crate::{
     api,
@@ -11,14 +15,15 @@ use crate::{
 };
 use kube::{Api, Client};
 
+/// Executes one step. An error is the reason why the bootstrap keeps waiting.
 pub(crate) async fn apply(
     client: &Client,
     connector: &dyn Connector,
-    seen: &Observation,
+    observation: &Observation,
     snapshot: &RestoreSnapshot,
     step: RestoreStep,
 ) -> Result<(), RestoreWait> {
-    let names = &seen.view.cluster.names;
+    let names = &observation.view.cluster.names;
     match step {
         RestoreStep::CreateKey(secret) => {
             Api::namespaced(client.clone(), &names.namespace)
@@ -26,7 +31,7 @@ pub(crate) async fn apply(
                 .await?;
         }
         RestoreStep::Authorize { writer, chain_id } => {
-            let control = seen
+            let control = observation
                 .control
                 .as_ref()
                 .ok_or_else(|| RestoreWait::ControlKey(names.control_key()))?;

@@ -1,9 +1,13 @@
-//! Which chain the pods of a CretoCluster belong to, decided from what is there and never from
-//! memory.
+//! Decides which chain the pods of a CretoCluster belong to. The plan starts from this decision,
+//! which depends only on the observed objects, never on in-memory state.
 //!
-//! Volumes, genesis and admin key share one retention. If all of them are there, a new CretoCluster
-//! of the name adopts them and the chain goes on. If some are missing or left over, nothing is done
-//! and the sentence names them: an empty chain never takes the place of data.
+//! A chain consists of the validators' volumes, its genesis (the signed document that names the
+//! first validators) and its admin key (which signs changes of the validators). These parts are
+//! retained or deleted together. If all exist, a new CretoCluster of the same name adopts them and
+//! the chain continues. If some are missing or left over, nothing is done, and the error names
+//! them.
+//!
+//! Invariant: an empty chain never replaces existing data.
 
 pub(crate) mod recovery;
 
@@ -18,7 +22,7 @@ use std::sync::Arc;
 /// Why there is no identity to build pods for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocker {
-    /// No key was made yet; making one is the next step.
+    /// There is no admin key yet. Generating one is the next step.
     NoAdminKey,
     /// Parts of an earlier CretoCluster are still being deleted.
     Terminating(String),
@@ -33,13 +37,14 @@ fn refuse<T>(reason: TerminalReason, message: String) -> Result<T, Blocker> {
 /// Decides which chain the pods belong to.
 ///
 /// # Errors
-/// Why there is none yet, or none at all.
+/// If there is no such chain yet, or a person has to decide.
 pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
-    // A chain that was seen alive is repaired. A part of it that is being deleted does not stop it,
-    // for example a volume claim whose pod runs on.
+    // Terminating parts delay only an adoption. A bootstrapped chain is repaired instead, for
+    // example while the pod of a deleted volume claim keeps running.
     let validators = view.validators();
-    let of_ours = |ordinal: &usize| validators.contains(ordinal);
+    let is_validator = |ordinal: &usize| validators.contains(ordinal);
+
     let terminating: Vec<String> = [
         (view.admin_key == AdminKey::Terminating)
             .then(|| format!("Secret {}", view.cluster.admin_secret())),
@@ -51,7 +56,7 @@ pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     .chain(
         view.volumes
             .iter()
-            .filter(|(ordinal, volume)| of_ours(ordinal) && volume.terminating)
+            .filter(|(ordinal, volume)| is_validator(ordinal) && volume.terminating)
             .map(|(_, volume)| format!("PersistentVolumeClaim {}", volume.name)),
     )
     .collect();
@@ -61,50 +66,53 @@ pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             terminating.join(", ")
         )));
     }
+
     match &view.genesis {
         GenesisConfigMap::Terminating => Err(Blocker::Terminating(format!(
             "ConfigMap {} with the genesis is being deleted; it is checked again once it is gone",
             names.genesis()
         ))),
-        GenesisConfigMap::Unreadable(why) => refuse(
+        GenesisConfigMap::Unreadable(cause) => refuse(
             TerminalReason::GenesisInvalid,
             format!(
-                "ConfigMap {} holds no valid genesis: {why}; restore the original, nothing else \
+                "ConfigMap {} holds no valid genesis: {cause}; restore the original, nothing else \
                 continues this chain",
                 names.genesis()
             ),
         ),
         GenesisConfigMap::Present { genesis, created_for, .. } => adopt(view, genesis, created_for),
-        GenesisConfigMap::Missing => begin(view),
+        GenesisConfigMap::Missing => new_chain(view),
     }
 }
 
-/// The fingerprint of the control key, if it is there.
+/// Returns the fingerprint of the control key, with which the operator authenticates to the nodes.
 fn control(view: &ClusterView) -> Result<Option<Hash>, Blocker> {
     match &view.control_key {
         Ok(fingerprint) => Ok(*fingerprint),
-        Err(why) => refuse(
+        Err(cause) => refuse(
             TerminalReason::ControlKeyInvalid,
             format!(
-                "Secret {} with the control key cannot be used: {why}; delete it, and a new one is \
-                generated",
+                "Secret {} with the control key cannot be used: {cause}; delete it, and a new one \
+                is generated",
                 view.cluster.names.control_key()
             ),
         ),
     }
 }
 
-/// Why the Secret with the admin key cannot be used.
+/// Returns why the Secret with the admin key cannot be used, or `None` if it can.
 pub(super) fn fault(admin_key: &AdminKey) -> Option<&str> {
     match admin_key {
         AdminKey::Present { .. } => None,
-        AdminKey::Unreadable(why) => Some(why),
+        AdminKey::Unreadable(cause) => Some(cause),
         AdminKey::Terminating => Some("it is being deleted"),
         AdminKey::Missing => Some("it is missing"),
     }
 }
 
-/// There is a genesis: the chain goes on, if all its parts are there.
+/// Decides for a cluster that has a genesis: its chain continues, if all its parts exist.
+///
+/// `created_for` is the UID of the CretoCluster that bootstrapped the chain.
 fn adopt(
     view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
@@ -113,18 +121,19 @@ fn adopt(
     let names = &view.cluster.names;
     let content = &genesis.genesis;
     let chain = content.chain_id().to_string();
-    // A cluster that we have seen alive is repaired; one that we have not is adopted whole or not
-    // at all.
-    let seen_alive = view.cluster.status.bootstrapped
+
+    // A chain that this CretoCluster has run is repaired. Any other is adopted whole or not at all.
+    let is_running_here = view.cluster.status.bootstrapped
         && view.cluster.status.chain_id.as_deref() == Some(chain.as_str());
-    // Other owners, or machines outside of Kubernetes, may run some of the validators. In a chain of
-    // one owner they do not run all of them.
+
+    // Other owners, or machines outside of Kubernetes, may run some of the validators. In a chain
+    // of one owner they do not run all of them.
     let is_pod = |name: &str| names.ordinal(name).is_some();
-    let may_be_others =
-        view.cluster.spec.owners().is_some() || content.members.iter().any(|one| is_pod(&one.name));
-    let ours = content.members.iter().filter(|one| is_pod(&one.name) || !may_be_others);
-    let unknown = ours.enumerate().find(|(at, one)| names.pod(*at) != one.name);
-    if let Some((ordinal, found)) = unknown {
+    let may_be_others = view.cluster.spec.owners().is_some()
+        || content.members.iter().any(|member| is_pod(&member.name));
+    let ours = content.members.iter().filter(|member| is_pod(&member.name) || !may_be_others);
+    let misnamed = ours.enumerate().find(|(position, member)| names.pod(*position) != member.name);
+    if let Some((ordinal, found)) = misnamed {
         return refuse(
             TerminalReason::GenesisInvalid,
             format!(
@@ -136,10 +145,12 @@ fn adopt(
             ),
         );
     }
+
     // `latest` may mean another backup now than it did for an earlier CretoCluster.
-    let id = view.cluster.spec.bootstrap.as_ref().and_then(|it| it.recovery.id.as_deref());
+    let id =
+        view.cluster.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.recovery.id.as_deref());
     let may_have_moved = id == Some("latest") && created_for != view.cluster.uid;
-    if !seen_alive && (may_have_moved || !recovery::is_requested(view, content)) {
+    if !is_running_here && (may_have_moved || !recovery::is_requested(view, content)) {
         let source = view.restored_from.as_ref().map(|from| format!(" but from {from}"));
         return refuse(
             TerminalReason::LeftOver,
@@ -153,8 +164,9 @@ fn adopt(
             ),
         );
     }
-    // Otherwise the operator would have the validators of the other owners leave.
-    if !seen_alive && content.admins.keys.len() > 1 && view.cluster.spec.owners().is_none() {
+
+    // Without `spec.members`, the operator would remove the validators of the other owners.
+    if !is_running_here && content.admins.keys.len() > 1 && view.cluster.spec.owners().is_none() {
         return refuse(
             TerminalReason::LeftOver,
             format!(
@@ -165,11 +177,12 @@ fn adopt(
             ),
         );
     }
+
     let foreign: Vec<&str> = member_volumes(view)
         .filter(|volume| volume.cluster_uid.as_deref() != Some(created_for))
         .map(|volume| volume.name.as_str())
         .collect();
-    if !foreign.is_empty() && !seen_alive {
+    if !foreign.is_empty() && !is_running_here {
         return refuse(
             TerminalReason::PartsMissing,
             format!(
@@ -180,14 +193,15 @@ fn adopt(
             ),
         );
     }
+
     let missing: Vec<String> = view
         .validators()
         .into_iter()
         .filter(|ordinal| !view.volumes.contains_key(ordinal))
         .map(|ordinal| names.volume(ordinal))
         .collect();
-    // The other owners have the chain, and decide about the key of an empty volume.
-    if !missing.is_empty() && !seen_alive && view.cluster.spec.owners().is_none() {
+    // With several owners, the others have the chain, and decide about the key of an empty volume.
+    if !missing.is_empty() && !is_running_here && view.cluster.spec.owners().is_none() {
         return refuse(
             TerminalReason::PartsMissing,
             format!(
@@ -206,22 +220,24 @@ fn adopt(
             ),
         );
     }
-    // A living chain may have exchanged the admin key that its genesis names.
+
+    // The chain may have replaced the admin key that its genesis names.
     let admins = view.epoch.as_ref().map_or(&content.admins, |epoch| &epoch.validators.admins);
     let is_known = matches!(&view.admin_key, AdminKey::Present { key, .. } if admins.holds(key));
-    // An owner without a validator may have been admitted in an epoch of which it has not heard.
+    // An owner without a validator may have been admitted in an epoch that it does not know yet.
     let is_new = view.cluster.spec.owners().is_some() && !view.confirms_epoch(false) && !is_known;
     let admins_unproven = is_new || view.lacks_epochs();
+
     let loss = match view.cluster.spec.owners() {
         Some(_) => "this owner signs no change of the chain's members",
         None => "nobody can change the chain's members",
     };
-    let unknown = match &view.admin_key {
+    let unknown_key = match &view.admin_key {
         AdminKey::Present { key, .. } if !is_known && !admins_unproven => Some(key.fingerprint()),
         _ => None,
     };
-    let next_admin = unknown.filter(|_| view.cluster.spec.keys.replaces_admin());
-    let admin_key_lost = if let Some(key) = unknown
+    let next_admin = unknown_key.filter(|_| view.cluster.spec.keys.replaces_admin());
+    let admin_key_lost = if let Some(key) = unknown_key
         && next_admin.is_none()
     {
         let admins: Vec<String> =
@@ -237,9 +253,9 @@ fn adopt(
         );
         Some((TerminalReason::AdminKeyWrong, wrong))
     } else {
-        fault(&view.admin_key).map(|why| {
+        fault(&view.admin_key).map(|cause| {
             let lost = format!(
-                "Secret {} with the admin key of chain {chain} cannot be used: {why}; the chain \
+                "Secret {} with the admin key of chain {chain} cannot be used: {cause}; the chain \
                 keeps running, but {loss}; restore the Secret from a backup, no new key is \
                 generated",
                 view.cluster.admin_secret()
@@ -248,10 +264,11 @@ fn adopt(
         })
     };
     if let Some((reason, lost)) = &admin_key_lost
-        && !seen_alive
+        && !is_running_here
     {
         return refuse(*reason, lost.clone());
     }
+
     Ok(ChainIdentity {
         cluster_uid: created_for.to_owned(),
         control: control(view)?,
@@ -262,13 +279,14 @@ fn adopt(
     })
 }
 
-/// The volumes of the validators, as far as they are there.
+/// Returns those of the validators' volumes that exist.
 fn member_volumes(view: &ClusterView) -> impl Iterator<Item = &crate::cluster::view::Volume> {
     view.validators().into_iter().filter_map(|ordinal| view.volumes.get(&ordinal))
 }
 
-/// There is no genesis: a chain may be born, if nothing of an earlier one is there.
-fn begin(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
+/// Decides for a cluster without a genesis: a new chain may be bootstrapped, if nothing is left of
+/// an earlier one.
+fn new_chain(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
     let uid = &view.cluster.uid;
     if view.cluster.status.bootstrapped {
@@ -283,23 +301,25 @@ fn begin(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             ),
         );
     }
+
     if view.cluster.brings_admin_key()
-        && let Some(why) = fault(&view.admin_key)
+        && let Some(cause) = fault(&view.admin_key)
     {
         return refuse(
             TerminalReason::AdminKeyMissing,
             format!(
-                "Secret {} of spec.keys.admin cannot be used: {why}; create it with 32 random \
+                "Secret {} of spec.keys.admin cannot be used: {cause}; create it with 32 random \
                 bytes under the key \"seed\", and keep a copy",
                 view.cluster.admin_secret()
             ),
         );
     }
+
     let mut left_over: Vec<String> = member_volumes(view)
         .filter(|volume| volume.cluster_uid.as_deref() != Some(uid))
         .map(|volume| format!("PersistentVolumeClaim {}", volume.name))
         .collect();
-    let admin = match &view.admin_key {
+    let has_admin_key = match &view.admin_key {
         AdminKey::Present { created_for, .. } if created_for.as_deref() == Some(uid) => true,
         AdminKey::Missing | AdminKey::Terminating => false,
         AdminKey::Present { .. } | AdminKey::Unreadable(_) => {
@@ -319,6 +339,7 @@ fn begin(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             ),
         );
     }
+
     for (ordinal, report) in &view.reports {
         if let crate::cluster::view::Report::Attested(crate::cluster::view::Attested {
             chain_id: Some(chain),
@@ -337,7 +358,8 @@ fn begin(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             );
         }
     }
-    if !admin {
+
+    if !has_admin_key {
         return Err(Blocker::NoAdminKey);
     }
     let control = control(view)?;

@@ -1,7 +1,9 @@
-//! Whether a retained chain is the result of the restore that `spec.bootstrap` requests.
+//! Decides whether a retained chain is the result of the restore that `spec.bootstrap` requests.
+//! Only then may a new CretoCluster adopt it.
 //!
-//! A genesis names the old chain and a checkpoint, but no backup. So the request is recorded in an
-//! annotation of the genesis ConfigMap, and a later CretoCluster must request the same.
+//! The genesis of a restored chain (the signed document that starts it) names its origin: the old
+//! chain and a checkpoint, but no backup. So the request is recorded in an annotation of the
+//! genesis ConfigMap, and a later CretoCluster must request the same.
 
 use crate::cluster::view::ClusterView;
 use cretoai_crds::Recovery;
@@ -39,6 +41,7 @@ impl Request {
         }
     }
 
+    /// Returns true if both requests name the same backup and the same point in it.
     fn is_same(&self, other: &Self) -> bool {
         // The name of a CretoBackup can be reused, so it decides only if the id is unknown.
         let same_backup = match (&self.id, &other.id) {
@@ -48,6 +51,7 @@ impl Request {
             }
             _ => self.backup.is_some() && self.backup == other.backup,
         };
+
         let hashes = self.chain_hash.as_ref().zip(other.chain_hash.as_ref());
         same_backup
             && hashes.is_none_or(|(left, right)| left.eq_ignore_ascii_case(right))
@@ -55,27 +59,33 @@ impl Request {
     }
 }
 
-/// The annotation for the genesis of a chain that is restored now.
+/// Returns the annotation for the genesis of a chain that is restored now.
 pub(crate) fn annotation(view: &ClusterView) -> Option<String> {
     let recovery = &view.cluster.spec.bootstrap.as_ref()?.recovery;
     serde_json::to_string(&Request::of(view, recovery)).ok()
 }
 
-/// Whether `retained` is what the spec requests. Without `spec.bootstrap` any chain is.
+/// Returns true if `retained` is the chain that the spec requests. Without `spec.bootstrap`, any
+/// is.
 pub(super) fn is_requested(view: &ClusterView, retained: &Genesis) -> bool {
     let Some(bootstrap) = &view.cluster.spec.bootstrap else { return true };
     let Some(origin) = &retained.origin else { return false };
-    let (recovery, backup) = (&bootstrap.recovery, view.recovery_backup.as_ref());
+
+    let recovery = &bootstrap.recovery;
+    let backup = view.recovery_backup.as_ref();
     let chain_id = recovery.chain_id.as_ref().or_else(|| backup?.chain_id.as_ref());
     if chain_id.is_some_and(|id| !id.eq_ignore_ascii_case(&origin.chain_id.to_string())) {
         return false;
     }
+
     let recorded = view.restored_from.as_deref().and_then(|text| serde_json::from_str(text).ok());
     if let Some(recorded) = recorded {
         return Request::of(view, recovery).is_same(&recorded);
     }
+
     // Operators before 0.2.0 recorded nothing. The origin must not contradict the request.
-    let (sequence, end) = (i128::from(origin.sequence().0), backup.and_then(|it| it.sequence));
+    let sequence = i128::from(origin.sequence().0);
+    let end = backup.and_then(|status| status.sequence);
     let within = |bound: Option<i64>| bound.is_none_or(|bound| sequence <= i128::from(bound));
     let time_ms = i128::from(origin.time_ms.saturating_sub(REMEMBERED_MS));
     match (recovery.sequence, &recovery.time) {

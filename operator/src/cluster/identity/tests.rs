@@ -1,3 +1,5 @@
+//! Tests which chain a CretoCluster adopts, starts or refuses, on a simulated Kubernetes cluster.
+
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -10,18 +12,19 @@ use cretoai_types::{CheckpointCertificate, CheckpointState, Epoch, Origin, Seque
 use serde_json::json;
 
 #[track_caller]
-fn refused(view: &ClusterView, reason: TerminalReason, words: &[&str]) {
+fn assert_refused(view: &ClusterView, reason: TerminalReason, words: &[&str]) {
     match decide(view) {
-        Err(Blocker::Refused(refusal)) => {
-            assert_eq!(refusal.reason, reason, "{}", refusal.message);
+        Err(Blocker::Refused(error)) => {
+            assert_eq!(error.reason, reason, "{}", error.message);
             for word in words {
-                assert!(refusal.message.contains(word), "{word:?} is not in {:?}", refusal.message);
+                assert!(error.message.contains(word), "{word:?} is not in {:?}", error.message);
             }
         }
         other => panic!("{other:?}"),
     }
 }
 
+/// Returns a chain of four validators whose CretoCluster was deleted and created again.
 fn retained() -> World {
     let mut world = World::alive(4);
     world.recreate();
@@ -39,11 +42,13 @@ fn all_parts_there_are_adopted_under_the_uid_of_the_genesis() {
 #[test]
 fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     let mut world = retained();
-    let asked = Hash([5; 32]);
-    let recovery = json!({ "recovery": { "id": "monday", "chainId": asked.to_string() } });
+    let requested_chain = Hash([5; 32]);
+    let recovery =
+        json!({ "recovery": { "id": "monday", "chainId": requested_chain.to_string() } });
     world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
     let mut view = world.view();
-    refused(&view, TerminalReason::LeftOver, &["spec.bootstrap", "another metadata.name"]);
+    assert_refused(&view, TerminalReason::LeftOver, &["spec.bootstrap", "another metadata.name"]);
+
     // The same manifest was applied before, and its chain retained.
     let state = CheckpointState {
         epoch: Epoch(0),
@@ -55,7 +60,7 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     };
     let checkpoint = CheckpointCertificate { state, signatures: Vec::new() };
     let GenesisConfigMap::Present { genesis, .. } = &mut view.genesis else { panic!() };
-    let origin = Origin { chain_id: asked, checkpoint, time_ms: 5 };
+    let origin = Origin { chain_id: requested_chain, checkpoint, time_ms: 5 };
     Arc::make_mut(genesis).genesis.origin = Some(origin);
     assert!(decide(&view).unwrap().genesis.is_some());
 
@@ -66,14 +71,16 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
         view.recovery_backup = serde_json::from_value(backup).unwrap();
         let adopted = decide(&view).is_ok();
         if !adopted {
-            refused(&view, TerminalReason::LeftOver, &["spec.bootstrap"]);
+            assert_refused(&view, TerminalReason::LeftOver, &["spec.bootstrap"]);
         }
         adopted
     };
-    let (chain, gone) = (asked.to_string(), json!(null));
+    let chain = requested_chain.to_string();
+    let gone = json!(null);
     let status = |id: &str, end: u64| json!({ "id": id, "chainId": chain, "sequence": end });
     let recorded = Some(r#"{"backup":"nightly","id":"monday"}"#);
     let nightly = json!({ "backup": "nightly" });
+
     assert!(adopts(recorded, nightly.clone(), status("monday", 9)));
     assert!(adopts(recorded, nightly.clone(), gone.clone()));
     assert!(adopts(recorded, json!({ "id": "monday", "chainId": chain }), gone.clone()));
@@ -83,6 +90,7 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     assert!(!adopts(recorded, json!({ "backup": "nightly", "sequence": 5 }), gone.clone()));
     let latest = json!({ "id": "latest", "chainId": chain });
     assert!(!adopts(Some(r#"{"id":"latest"}"#), latest, gone.clone()));
+
     // An earlier operator recorded nothing.
     assert!(adopts(None, nightly.clone(), status("monday", 9)));
     assert!(!adopts(None, nightly.clone(), status("sunday", 4)));
@@ -94,7 +102,8 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
 fn a_missing_volume_is_named_and_nothing_begins() {
     let mut world = retained();
     world.disks.remove(&2);
-    refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-2", "prod-genesis"]);
+
+    assert_refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-2", "prod-genesis"]);
 }
 
 #[test]
@@ -102,10 +111,12 @@ fn a_retained_chain_goes_on_with_an_empty_claim_in_the_place_of_a_lost_volume() 
     let mut world = retained();
     let lost = world.disks.remove(&2).unwrap();
     let way_out = "create empty claims of these names with the label cretoai.io/cluster-uid=uid-1";
-    refused(&world.view(), TerminalReason::PartsMissing, &[way_out]);
+    assert_refused(&world.view(), TerminalReason::PartsMissing, &[way_out]);
+
     let empty = Disk { key: key(99), chain: None, sequence: 0, ..lost };
     world.disks.insert(2, empty);
     world.settle(100);
+
     assert_eq!((world.bootstraps, world.participating()), (1, 4));
 }
 
@@ -116,7 +127,7 @@ fn a_volume_of_another_chain_is_named() {
     for label in [Some("other".into()), None] {
         world.disks.get_mut(&1).unwrap().cluster_uid = label;
         let fix = "needs the label cretoai.io/cluster-uid=uid-1";
-        refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-1", fix]);
+        assert_refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-1", fix]);
     }
 }
 
@@ -124,7 +135,8 @@ fn a_volume_of_another_chain_is_named() {
 fn a_missing_genesis_with_volumes_left_over_begins_nothing() {
     let mut world = retained();
     world.genesis = None;
-    refused(
+
+    assert_refused(
         &world.view(),
         TerminalReason::LeftOver,
         &["data-prod-0", "data-prod-3", "Secret prod-admin-key", "prod-genesis"],
@@ -135,13 +147,15 @@ fn a_missing_genesis_with_volumes_left_over_begins_nothing() {
 fn a_missing_admin_key_holds_an_adoption_but_not_a_living_cluster() {
     let mut world = World::alive(4);
     world.admin = None;
+
     let identity = decide(&world.view()).unwrap();
     assert!(
         identity.admin_key_lost.unwrap().message.contains("prod-admin-key"),
         "its pods are kept"
     );
+
     world.recreate();
-    refused(
+    assert_refused(
         &world.view(),
         TerminalReason::AdminKeyMissing,
         &["prod-admin-key", "no new key is generated"],
@@ -155,8 +169,10 @@ fn another_admin_key_holds_an_adoption_but_not_a_living_cluster() {
     let lost = decide(&world.view()).unwrap().admin_key_lost.unwrap();
     assert_eq!(lost.reason, TerminalReason::AdminKeyWrong);
     assert!(lost.message.contains("prod-admin-key"), "its pods are kept: {}", lost.message);
+
     world.recreate();
-    refused(&world.view(), TerminalReason::AdminKeyWrong, &["prod-admin-key"]);
+    assert_refused(&world.view(), TerminalReason::AdminKeyWrong, &["prod-admin-key"]);
+
     // The chain may have exchanged its key, which only its nodes can tell.
     let admin = json!({ "secretName": "next", "replaces": "ours" });
     world.resource.spec.keys.admin = serde_json::from_value(admin).unwrap();
@@ -167,20 +183,23 @@ fn another_admin_key_holds_an_adoption_but_not_a_living_cluster() {
 fn a_genesis_that_is_gone_after_birth_is_never_made_again() {
     let mut world = World::alive(4);
     world.genesis = None;
-    refused(&world.view(), TerminalReason::GenesisMissing, &["prod-genesis", "backup"]);
+
+    assert_refused(&world.view(), TerminalReason::GenesisMissing, &["prod-genesis", "backup"]);
     assert!(world.plan().steps.is_empty());
 }
 
 #[test]
 fn a_retained_chain_needs_the_volumes_of_its_own_validators_whatever_the_spec_asks() {
     let mut world = retained();
-    for asked in [3, 7] {
-        world.resource.spec.replicas = asked;
+    for replicas in [3, 7] {
+        world.resource.spec.replicas = replicas;
         assert!(decide(&world.view()).unwrap().genesis.is_some());
     }
+
     world.resource.spec.replicas = 3;
     world.disks.remove(&3);
-    refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-3"]);
+    assert_refused(&world.view(), TerminalReason::PartsMissing, &["data-prod-3"]);
+
     // It had left the chain, as the genesis notes.
     world.noted = Some((0..3).collect());
     assert!(decide(&world.view()).unwrap().genesis.is_some());
@@ -190,6 +209,7 @@ fn a_retained_chain_needs_the_volumes_of_its_own_validators_whatever_the_spec_as
 fn a_lost_volume_of_a_living_cluster_does_not_stop_its_repair() {
     let mut world = World::alive(4);
     world.disks.remove(&2);
+
     assert!(decide(&world.view()).is_ok());
 }
 
@@ -212,6 +232,7 @@ fn what_departs_is_waited_for_by_name() {
         volume.terminating = true;
     }
     view.admin_key = AdminKey::Terminating;
+
     let Err(Blocker::Terminating(what)) = decide(&view) else { panic!() };
     assert!(what.contains("data-prod-0") && what.contains("prod-admin-key"), "{what}");
 }
@@ -224,7 +245,8 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
     assert!(decide(&view).unwrap().genesis.is_some(), "its pod runs on");
     view.admin_key = AdminKey::Terminating;
     assert!(decide(&view).unwrap().admin_key_lost.unwrap().message.contains("being deleted"));
-    // Before birth it does, but not for a claim that belongs to no validator.
+
+    // Before the bootstrap it does, but not for a claim that belongs to no validator.
     let mut world = World::new(json!({"replicas": 4}));
     world.settle(2);
     let mut view = world.view();
@@ -244,6 +266,7 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
         retired: false,
     };
     view.volumes.insert(17, stray);
+
     assert!(decide(&view).is_ok());
     view.volumes.get_mut(&0).unwrap().terminating = true;
     assert!(
@@ -255,14 +278,17 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
 fn a_lost_control_key_is_made_anew_and_the_pods_learn_it_when_a_person_accepts_that() {
     let mut world = World::alive(4);
     let old = world.control.take().unwrap();
+
     let plan = world.plan();
     assert_eq!(plan.steps, [Step::CreateControlKey]);
     assert_eq!(plan.assessment.stage, Stage::Bootstrapped, "the chain keeps running");
+
     world.settle(20);
     let new = world.control.as_ref().unwrap().public_key().fingerprint().to_string();
     assert_ne!(new, old.public_key().fingerprint().to_string());
     let knows = |world: &World| world.pods.values().filter(|pod| pod.admits == new).count();
     assert_eq!(knows(&world), 0, "nobody can tell whether a quorum would stay");
+
     let accepted = [(ACCEPT_DISRUPTION.to_string(), "1".to_string())];
     world.resource.metadata.annotations = Some(accepted.into());
     world.settle(400);

@@ -1,4 +1,8 @@
-//! Reads what the due checks of the components need. Secrets are read by name, never listed.
+//! The observe stage for a cluster's components: all that it owns besides the chain, such as
+//! credentials, the archiver, the history reader and the backup schedule.
+//!
+//! It reads only what the checks that are due in this reconcile need. Secrets are read by name,
+//! never listed.
 
 use super::{get, hosts, jobs, metadata};
 use crate::{
@@ -40,19 +44,25 @@ fn read<T>(what: &str, result: kube::Result<T>) -> Read<T> {
     result.map_err(|error| Failure::of_request(&error).context(format!("reading {what}")))
 }
 
-/// The Secrets and other objects that the due checks depend on.
+/// Returns the names of the Secrets, and the keys of the other objects, that the due checks need.
 fn dependencies(
     cluster: &Cluster,
     settings: &Settings,
     due: &DueChecks,
 ) -> (BTreeSet<String>, BTreeSet<Key>) {
-    let (names, name) = (&cluster.names, &cluster.names.cluster);
-    let (mut secrets, mut keys, mut with_copy) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let names = &cluster.names;
+    let name = &names.cluster;
+    let mut secrets = BTreeSet::new();
+    let mut keys = BTreeSet::new();
+    // The Secrets whose copy is read too.
+    let mut with_copy = Vec::new();
     let config_map = |name| Key { kind: Kind::ConfigMap, name };
+
     if (due.credentials || due.archive || due.backups) && !cluster.encryption_secrets().is_empty() {
         secrets.extend(cluster.encryption_secrets());
         with_copy.push(names.key_ring());
     }
+
     if due.credentials {
         if let Some(api) = &cluster.spec.api {
             secrets.extend(api.tls.iter().map(|tls| tls.secret(name)));
@@ -70,6 +80,7 @@ fn dependencies(
             keys.extend(references.config_maps.into_iter().map(config_map));
         }
     }
+
     if due.archive {
         keys.extend(deployments::archiver_keys(names));
         keys.extend(deployments::history_keys(names));
@@ -83,10 +94,12 @@ fn dependencies(
             keys.extend(backup.destination.store().ca_config_map.map(|ca| config_map(ca.into())));
         }
     }
+
     if due.backups {
         keys.extend(schedule::objects(cluster, settings, "").into_iter().map(|object| object.key));
         secrets.insert(names.control_key());
     }
+
     secrets.extend(with_copy.into_iter().flat_map(|name| [copy_of(&name), name]));
     (secrets, keys)
 }
@@ -104,7 +117,7 @@ async fn read_secrets(
     join_all(reads).await.into_iter().collect()
 }
 
-/// The Secrets of the clients that are in the stored list, but no longer in the spec.
+/// Returns the Secrets of the clients that are in the stored list, but no longer in the spec.
 fn removed_clients(cluster: &str, snapshot: &Snapshot) -> BTreeSet<String> {
     let lists = [list_secret(cluster), copy_of(&list_secret(cluster))];
     let lists =
@@ -115,6 +128,7 @@ fn removed_clients(cluster: &str, snapshot: &Snapshot) -> BTreeSet<String> {
     names.filter(|name| !snapshot.secrets.contains_key(name)).collect()
 }
 
+/// Takes a snapshot of the components. It never fails as a whole: each read keeps its own error.
 pub(crate) async fn observe(
     client: &Client,
     connector: &dyn Connector,
@@ -123,8 +137,11 @@ pub(crate) async fn observe(
     due: DueChecks,
     now: Timestamp,
 ) -> Snapshot {
-    let (names, namespace) = (&cluster.names, &cluster.names.namespace);
-    let ((secrets, keys), search) = (dependencies(cluster, settings, &due), names.ledger_search());
+    let names = &cluster.names;
+    let namespace = &names.namespace;
+    let (secrets, keys) = dependencies(cluster, settings, &due);
+    let search = names.ledger_search();
+
     let objects = keys.into_iter().map(|key| async move {
         let object = read(&key.to_string(), get(client, namespace, key.clone()).await);
         (key, object.map(|found| found.map(|(_, object)| object)))
@@ -139,6 +156,7 @@ pub(crate) async fn observe(
         OptionFuture::from(needs_backups.then(|| api::list_backups(client, names))),
         OptionFuture::from(due.ledger_search.then(|| jobs::get(client, namespace, &search, now))),
     );
+
     let mut snapshot = Snapshot {
         due,
         now,
@@ -155,6 +173,8 @@ pub(crate) async fn observe(
         unapplied: None,
         schedule: ScheduleRuns::default(),
     };
+
+    // The remaining reads depend on the results of the first ones.
     if snapshot.due.credentials {
         let removed = removed_clients(&names.cluster, &snapshot);
         snapshot.secrets.extend(read_secrets(client, namespace, removed).await);
@@ -166,6 +186,7 @@ pub(crate) async fn observe(
         }
         snapshot.gateways = poll_gateways(connector, cluster, &snapshot).await;
     }
+
     if snapshot.due.metadata {
         let uploads = snapshot.backups().into_iter().flatten().flat_map(|backup| {
             let failures = backup.status.as_ref().map_or(0, |status| status.failures.len());
@@ -175,9 +196,11 @@ pub(crate) async fn observe(
         snapshot.unapplied =
             Some(read("metadata", metadata::unapplied(client, cluster, uploads).await));
     }
+
     if snapshot.due.archive {
         poll_archive(connector, cluster, &mut snapshot).await;
     }
+
     if let Ok(Some(cron_job)) = snapshot.object(&schedule::key(cluster))
         && let Some(uid) = cron_job["metadata"]["uid"].as_str()
         && let Some(Ok(pods)) = &snapshot.pods
@@ -190,6 +213,7 @@ pub(crate) async fn observe(
     snapshot
 }
 
+/// Asks each running gateway pod which configuration it has loaded.
 async fn poll_gateways(
     connector: &dyn Connector,
     cluster: &Cluster,
@@ -203,6 +227,7 @@ async fn poll_gateways(
     if !has_files && !cluster.fences() {
         return gateways;
     }
+
     let pods = match snapshot.pods(&gateway_managed_selector(&cluster.names)) {
         Ok(pods) => pods,
         Err(error) => {
@@ -215,6 +240,7 @@ async fn poll_gateways(
         Some(lost) => lost.keys().map(String::as_str).collect(),
         None => lost_nodes(&cluster.status),
     };
+
     let requests = Vec::from_iter(pods.iter().copied().filter_map(|pod| {
         let status = pod.status.as_ref()?;
         let container =
@@ -223,10 +249,11 @@ async fn poll_gateways(
         let report = async move { connector.pod_status(ip.parse()?, CONFIG_PATH).await };
         Some(async move { (pod, report.await) })
     }));
+
     let mut reported = BTreeMap::new();
     for (pod, response) in join_all(requests).await {
         if let Ok(Some(response)) = &response {
-            // A gateway before 0.8 does not report its rules.
+            // An older gateway does not report its rules.
             reported.insert(pod.name_any(), Protection::deserialize(&response["rules"]).ok());
         }
         if let (Ok(Some(response)), None) = (&response, &pod.metadata.deletion_timestamp) {
@@ -235,12 +262,14 @@ async fn poll_gateways(
         let report = response.and_then(|body| Ok(body.map(serde_json::from_value).transpose()?));
         gateways.add(pod, report, &lost);
     }
+
+    // A pod that has not reported may still come to serve clients, with the rules in its spec.
     for pod in pods {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        let is_over = pod.metadata.deletion_timestamp.is_some()
+        let has_ended = pod.metadata.deletion_timestamp.is_some()
             || matches!(phase, Some("Failed" | "Succeeded"));
         let report = reported.remove(&pod.name_any());
-        if report.is_some() || !is_over {
+        if report.is_some() || !has_ended {
             let rules = report.flatten().unwrap_or_else(|| Protection::of_pod(pod));
             gateways.protections.push((pod.name_any(), rules));
         }
@@ -248,6 +277,7 @@ async fn poll_gateways(
     gateways
 }
 
+/// Adds the status responses of the archiver and the history reader to `snapshot`.
 async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &mut Snapshot) {
     let Some(spec) = cluster.continuous() else { return };
     let mut routes = vec![
@@ -256,6 +286,7 @@ async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &m
         ("history", HISTORY_STATUS_PATH),
     ];
     routes.extend(spec.anchoring.as_ref().map(|_| ("archiver", ANCHORS_STATUS_PATH)));
+
     let mut requests = Vec::new();
     for (component, path) in routes {
         for pod in

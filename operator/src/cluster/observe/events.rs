@@ -1,7 +1,7 @@
-//! Faults that Kubernetes tells in Events alone.
+//! Reads the failures that Kubernetes reports only in Events, for the observe stage.
 //!
-//! The rule: they are told to people and decide nothing, so Events that cannot be read are no
-//! failure.
+//! The results go into messages for people and decide nothing, so it is no error if Events cannot
+//! be read.
 
 use super::list;
 use crate::{cluster::view::Volume, job::STARTING};
@@ -13,10 +13,10 @@ use kube::{Api, Client, api::ListParams};
 use std::collections::BTreeMap;
 use tracing::debug;
 
-/// A container may take so long to begin without a fault.
-const SOON: SignedDuration = SignedDuration::from_secs(15);
+/// How long a pod's containers may take to start before its Events are read.
+const START_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(15);
 
-/// The Events with these `fields` that are `is_relevant`.
+/// Lists the Events that match the field selector `fields` and the filter `is_relevant`.
 async fn events(
     client: &Client,
     namespace: &str,
@@ -33,7 +33,7 @@ async fn events(
     }
 }
 
-/// When an Event came last.
+/// Returns when an Event last occurred.
 fn time(event: &KubeEvent) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.clone());
     let first = event.event_time.as_ref().map(|time| time.0);
@@ -41,14 +41,14 @@ fn time(event: &KubeEvent) -> Option<Timestamp> {
     series.map(|time| time.0).max(last).max(first)
 }
 
-/// Why the API server lets the StatefulSet or Job `uid` create no pods, if it said so after the last
-/// one that it let it create.
+/// Returns why the API server rejects the pods of the StatefulSet or Job `uid`, unless a pod has
+/// been created since.
 pub async fn pods_refused(client: &Client, namespace: &str, uid: &str) -> Option<String> {
     let of_owner = format!("involvedObject.uid={uid}");
     newest_create_failure(&events(client, namespace, &of_owner, |_| true).await)
 }
 
-/// The newest of `events` about the creation of pods, if it is a refusal.
+/// Returns the message of the newest Event about the creation of pods, if that is a failure.
 #[must_use]
 pub fn newest_create_failure(events: &[KubeEvent]) -> Option<String> {
     // The reason SuccessfulCreate is also that of volume claims, which come before their pod.
@@ -61,67 +61,78 @@ pub fn newest_create_failure(events: &[KubeEvent]) -> Option<String> {
         }
         _ => false,
     };
+
     let newest = events.iter().filter(of_pods).max_by_key(|event| time(event))?;
     (newest.reason.as_deref() == Some("FailedCreate")).then(|| newest.message.clone()).flatten()
 }
 
-/// Why the containers of pods do not begin that have had a host for a while, by the names of the
-/// pods: a volume that another host holds, a missing Secret, the network of the pods.
+/// Returns, by pod name, why the containers of scheduled pods have not started for a while: for
+/// example a volume that another host holds, a missing Secret, or the pod network.
 pub async fn hindrances(
     client: &Client,
     namespace: &str,
     pods: &[KubePod],
     now: Timestamp,
 ) -> BTreeMap<String, String> {
-    let waiting: Vec<&KubePod> = pods.iter().filter(|pod| is_being_made(pod, now)).collect();
+    let waiting: Vec<&KubePod> = pods.iter().filter(|pod| is_stuck_creating(pod, now)).collect();
     if waiting.is_empty() {
         return BTreeMap::new();
     }
-    let is_of = |event: &KubeEvent, pod: &KubePod| event.involved_object.uid == pod.metadata.uid;
-    let is_relevant = |event: &KubeEvent| waiting.iter().any(|pod| is_of(event, pod));
+
+    let is_about = |event: &KubeEvent, pod: &KubePod| event.involved_object.uid == pod.metadata.uid;
+    let is_relevant = |event: &KubeEvent| waiting.iter().any(|pod| is_about(event, pod));
     let events = events(client, namespace, "involvedObject.kind=Pod", is_relevant).await;
-    let told = waiting.iter().filter_map(|pod| {
-        let of_pod = events.iter().filter(|event| is_of(event, pod));
+
+    let warnings = waiting.iter().filter_map(|pod| {
+        let of_pod = events.iter().filter(|event| is_about(event, pod));
         let newest = of_pod.max_by_key(|event| time(event))?;
-        let warns = newest.type_.as_deref() == Some("Warning");
-        Some((pod.metadata.name.clone()?, newest.message.clone().filter(|_| warns)?))
+        let is_warning = newest.type_.as_deref() == Some("Warning");
+        Some((pod.metadata.name.clone()?, newest.message.clone().filter(|_| is_warning)?))
     });
-    told.collect()
+    warnings.collect()
 }
 
-/// Why these volume claims get no volume, by their UIDs: a quota of the cloud, or no StorageClass.
+/// Returns, by UID, why volume claims get no volume: for example a cloud quota, or a missing
+/// StorageClass.
 pub async fn unprovisioned(
     client: &Client,
     namespace: &str,
     claims: &BTreeMap<usize, Volume>,
 ) -> BTreeMap<String, String> {
-    // Others only tell that the volume is waited for.
-    let tells = |event: &KubeEvent| {
+    // Other Events only say that the claim is waiting.
+    let is_failure = |event: &KubeEvent| {
         event.type_.as_deref() == Some("Warning")
             || event.reason.as_deref() == Some("FailedBinding")
     };
-    let is_of = |event: &KubeEvent, uid: &String| event.involved_object.uid.as_ref() == Some(uid);
-    let is_relevant =
-        |event: &KubeEvent| tells(event) && claims.values().any(|claim| is_of(event, &claim.uid));
+    let is_about =
+        |event: &KubeEvent, uid: &String| event.involved_object.uid.as_ref() == Some(uid);
+    let is_relevant = |event: &KubeEvent| {
+        is_failure(event) && claims.values().any(|claim| is_about(event, &claim.uid))
+    };
+
     let fields = "involvedObject.kind=PersistentVolumeClaim";
     let mut events = events(client, namespace, fields, is_relevant).await;
     events.sort_by_key(time);
-    let told = events.into_iter();
-    told.filter_map(|event| Some((event.involved_object.uid?, event.message?))).collect()
+    // The newest Event of each claim comes last, and so wins.
+    events
+        .into_iter()
+        .filter_map(|event| Some((event.involved_object.uid?, event.message?)))
+        .collect()
 }
 
-/// Whether a pod has had a host for a while, and its containers are still being made. The pod itself
-/// tells any other reason why they do not run.
-fn is_being_made(pod: &KubePod, now: Timestamp) -> bool {
+/// Returns true if a pod is scheduled and its containers are still being created after
+/// [`START_GRACE_PERIOD`]. Any other reason why they do not run is in the pod's own status.
+fn is_stuck_creating(pod: &KubePod, now: Timestamp) -> bool {
     let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { return false };
-    let made = pod.metadata.creation_timestamp.as_ref();
+    let created = pod.metadata.creation_timestamp.as_ref();
     let mut reasons = status
         .container_statuses
         .iter()
         .flatten()
         .filter_map(|container| container.state.as_ref()?.waiting.as_ref()?.reason.as_deref());
+
     spec.node_name.is_some()
         && status.phase.as_deref() == Some("Pending")
         && reasons.all(|reason| STARTING.contains(&reason))
-        && made.is_some_and(|made| now.duration_since(made.0) > SOON)
+        && created.is_some_and(|created| now.duration_since(created.0) > START_GRACE_PERIOD)
 }

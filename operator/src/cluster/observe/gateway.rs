@@ -1,7 +1,9 @@
-//! Configuration warnings of the gateway, read from its metrics.
+//! Observes the gateway, the HTTP API in front of the validators: its configuration warnings, and
+//! whether any of its pods remains while the cluster drains.
 //!
-//! Only the gateway parses the token file. The count feeds a warning and decides nothing, so a
-//! failed scrape is not an error. Like all traffic to pods, the scrape bypasses proxies.
+//! The warnings are scraped from its metrics, because only the gateway parses the token file. Their
+//! count decides nothing, so a failed scrape is not an error. Like all traffic to pods, the scrape
+//! bypasses proxies.
 
 use super::labelled;
 use crate::{
@@ -15,7 +17,7 @@ use std::{net::SocketAddr, time::Duration};
 const METRIC: &str = "cretoai_api_config_warnings ";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Notes the OIDC entries with a shared issuer.
+/// Records in `view` how many OIDC entries admit every customer of a shared issuer.
 pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let api = view.cluster.spec.api.as_ref();
     let has_tokens = api.is_some_and(|api| api.tokens.is_some());
@@ -27,18 +29,20 @@ pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(
     Ok(())
 }
 
-/// A gateway that refuses to start with such an entry has no metric for it.
+/// Parses the number of warnings. A missing metric means zero: a gateway without it refuses to
+/// start with such an entry.
 fn warnings(metrics: &str) -> Option<u32> {
     let count = metrics.lines().find_map(|line| line.strip_prefix(METRIC));
     count.map_or(Some(0), |count| count.trim().parse().ok())
 }
 
-/// The metrics of a ready pod.
+/// Returns the metrics of one ready gateway pod, if there is one and it responds.
 async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, kube::Error> {
     let names = &view.cluster.names;
-    if resources::gateway_status(&view.cluster, &view.live).is_none_or(|it| it.ready == 0) {
+    if resources::gateway_status(&view.cluster, &view.live).is_none_or(|status| status.ready == 0) {
         return Ok(None);
     }
+
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(names))).await?;
     let address = pods.items.iter().find_map(|pod| {
@@ -47,12 +51,13 @@ async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, 
         containers.find(|container| container.name == "api" && container.ready)?;
         Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, METRICS_PORT))
     });
+
     let Some(address) = address else { return Ok(None) };
     Ok(scrape(address).await)
 }
 
-/// Whether a draining cluster still has a gateway pod. A terminating one serves for a while, but
-/// one on a lost Node never goes.
+/// Returns true if a draining cluster still has a gateway pod. A terminating pod counts, because it
+/// serves for a while, unless it is overdue: one on a lost Node never disappears.
 pub(super) async fn remains(
     client: &Client,
     cluster: &Cluster,
@@ -61,6 +66,7 @@ pub(super) async fn remains(
     if !cluster.drains() {
         return Ok(false);
     }
+
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
     let live = pods.iter().filter(|pod| !is_overdue(pod, now));
@@ -69,9 +75,9 @@ pub(super) async fn remains(
 
 async fn scrape(address: SocketAddr) -> Option<String> {
     let server = Server::new(&format!("http://{address}"), &Credentials::default()).ok()?;
-    let response =
-        String::from_utf8(server.get("/metrics", TIMEOUT).await.ok()?.body.into()).ok()?;
-    response.contains("cretoai_api_").then_some(response)
+    let body = server.get("/metrics", TIMEOUT).await.ok()?.body;
+    let text = String::from_utf8(body.into()).ok()?;
+    text.contains("cretoai_api_").then_some(text)
 }
 
 #[cfg(test)]
@@ -89,6 +95,7 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let router = Router::new().route("/metrics", get(move || async move { metrics }));
             let server = tokio::spawn(async move { axum::serve(listener, router).await });
+
             assert_eq!(warnings(&scrape(address).await.unwrap()), expected);
             server.abort();
         }

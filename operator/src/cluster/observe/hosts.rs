@@ -1,4 +1,5 @@
-//! Finds the Nodes that have stopped responding while they have pods of a cluster.
+//! Finds the Kubernetes Nodes that have stopped responding while they host pods of a cluster. The
+//! observe stage of the components calls this.
 //!
 //! The status of such a pod stays as its kubelet last wrote it, and it never finishes terminating.
 //! The Node may only be partitioned, so its pods may still run.
@@ -11,14 +12,16 @@ use k8s_openapi::{
 use kube::{Api, Client, ResourceExt};
 use std::collections::BTreeMap;
 
-/// The Node of a pod that has not finished and is not ready. Kubernetes marks all pods of a lost
-/// Node as not ready.
+/// Returns the Node of a pod that has not finished, and is terminating or not ready. Kubernetes
+/// marks all pods of a lost Node as not ready, so no other Node needs to be read.
 fn suspected_host(pod: &Pod) -> Option<&String> {
     let status = pod.status.as_ref()?;
     let is_finished = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
     let mut conditions = status.conditions.iter().flatten();
-    let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
+    let is_ready =
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let is_serving = is_ready && pod.metadata.deletion_timestamp.is_none();
+
     pod.spec.as_ref()?.node_name.as_ref().filter(|_| !is_finished && !is_serving)
 }
 
@@ -27,7 +30,8 @@ fn is_unreachable(node: &Node) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
 }
 
-/// Reads the lost Nodes. Without the right to get Nodes, an overdue pod is the only sign of one.
+/// Returns the lost Nodes, each with its pods. Without permission to get Nodes, a pod that is
+/// overdue to terminate is the only sign of one.
 pub(crate) async fn lost(
     client: &Client,
     pods: &[Pod],
@@ -37,7 +41,9 @@ pub(crate) async fn lost(
     for (host, pod) in pods.iter().filter_map(|pod| Some((suspected_host(pod)?, pod))) {
         suspects.entry(host).or_default().push(pod);
     }
-    let (nodes, mut lost) = (Api::<Node>::all(client.clone()), LostHosts::new());
+
+    let nodes = Api::<Node>::all(client.clone());
+    let mut lost = LostHosts::new();
     for (host, pods) in suspects {
         let is_lost = match nodes.get_opt(host).await {
             Err(kube::Error::Api(status)) if status.is_forbidden() => {

@@ -1,4 +1,5 @@
-//! Reads Jobs, with the Events that say why they do not start.
+//! Reads the Jobs of backups, restores and searches for the observe stage, together with the Events
+//! that say why they do not start.
 
 use super::events::{hindrances, pods_refused};
 use crate::{
@@ -13,7 +14,8 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, ResourceExt, api::ListParams};
 
-/// Observes a Job whose pods are among `pods`.
+/// Observes a Job whose pods are among `pods`. Reads Events only if the Job has not succeeded, and
+/// neither it nor its pods say what blocks it.
 pub(crate) async fn inspect(
     client: &Client,
     namespace: &str,
@@ -25,17 +27,21 @@ pub(crate) async fn inspect(
     if observed.blocker.is_some() || matches!(observed.run, Run::Succeeded(_)) {
         return observed;
     }
-    if let Some((pod, why)) = hindrances(client, namespace, &observed.pods, now).await.pop_first() {
-        observed.blocker = Some(format!("pod {pod} does not start: {why}").into());
+
+    if let Some((pod, reason)) =
+        hindrances(client, namespace, &observed.pods, now).await.pop_first()
+    {
+        observed.blocker = Some(format!("pod {pod} does not start: {reason}").into());
     } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {
-        let (name, refusal) =
-            (observed.job.name_any(), pods_refused(client, namespace, &uid).await);
-        observed.blocker =
-            refusal.map(|why| Failure::of_creation(&format!("the pods of Job {name}"), &why));
+        let name = observed.job.name_any();
+        let rejection = pods_refused(client, namespace, &uid).await;
+        observed.blocker = rejection
+            .map(|reason| Failure::of_creation(&format!("the pods of Job {name}"), &reason));
     }
     observed
 }
 
+/// Reads and inspects the Job `name`, if it exists.
 pub(super) async fn get(
     client: &Client,
     namespace: &str,
@@ -44,12 +50,13 @@ pub(super) async fn get(
 ) -> kube::Result<Option<ObservedJob>> {
     let job = Api::namespaced(client.clone(), namespace).get_opt(name).await?;
     let Some(job) = job else { return Ok(None) };
+
     let selector = ListParams::default().labels(&format!("{JOB_NAME}={name}"));
     let pods = Api::namespaced(client.clone(), namespace).list(&selector).await?.items;
     Ok(Some(inspect(client, namespace, job, &pods, now).await))
 }
 
-/// The Jobs of the CronJob with this `uid`.
+/// Reads the Jobs of the CronJob with this `uid`, newest first.
 pub(crate) async fn scheduled(
     client: &Client,
     names: &Names,
@@ -62,6 +69,7 @@ pub(crate) async fn scheduled(
         Api::namespaced(client.clone(), &names.namespace).list(&selector).await?.items;
     listed.retain(|job| job.owner_references().iter().any(|owner| owner.uid == uid));
     listed.sort_by_key(ResourceExt::creation_timestamp);
+
     let mut jobs = Vec::new();
     for job in listed.into_iter().rev() {
         jobs.push(inspect(client, &names.namespace, job, pods, now).await);

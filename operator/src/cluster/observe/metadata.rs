@@ -1,4 +1,5 @@
-//! Reads the metadata of the objects that are created once and never applied again.
+//! Reads the metadata of the objects that are created once and never applied again, such as keys
+//! and volume claims. The plan patches them when their inherited labels or annotations change.
 
 use crate::{
     names::{CLUSTER, MANAGER, copy_of},
@@ -16,25 +17,30 @@ use kube::{
 };
 use std::collections::BTreeSet;
 
-/// The names that the cluster's generated Secrets may have, apart from the keys of uploads.
+/// Returns the names that the cluster's generated Secrets may have, apart from the keys of uploads.
 fn secret_names(cluster: &Cluster) -> BTreeSet<String> {
-    let (names, name) = (&cluster.names, &cluster.names.cluster);
-    let mut all = BTreeSet::from([names.admin_key(), names.control_key(), names.gateway_key()]);
+    let names = &cluster.names;
+    let name = &names.cluster;
+    let mut secrets = BTreeSet::from([names.admin_key(), names.control_key(), names.gateway_key()]);
     let mut with_copy = Vec::new();
+
     if let Some(api) = &cluster.spec.api {
-        all.extend(api.tls.iter().map(|tls| tls.secret(name)));
-        all.extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
+        secrets.extend(api.tls.iter().map(|tls| tls.secret(name)));
+        secrets.extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
         with_copy.extend(api.tls.iter().filter_map(|tls| tls.ca_secret(name)));
         with_copy.extend([seed_secret(name), list_secret(name)]);
     }
+
     if cluster.spec.backup.is_some() || cluster.status.restored.is_some() {
-        all.extend(cluster.encryption_secrets().into_iter().chain([restore_name(name)]));
+        secrets.extend(cluster.encryption_secrets().into_iter().chain([restore_name(name)]));
         with_copy.extend([names.key_ring(), names.archiver(), names.history()]);
     }
-    all.extend(with_copy.into_iter().flat_map(|name| [copy_of(&name), name]));
-    all
+
+    secrets.extend(with_copy.into_iter().flat_map(|name| [copy_of(&name), name]));
+    secrets
 }
 
+/// Returns the kind and metadata of each such object that this operator manages for the cluster.
 /// `uploads` are the names of the Secrets that belong to CretoBackups.
 pub(super) async fn unapplied(
     client: &Client,
@@ -45,6 +51,7 @@ pub(super) async fn unapplied(
     let api = |kind: Kind| {
         Api::<DynamicObject>::namespaced_with(client.clone(), &names.namespace, &kind.resource())
     };
+
     let selector = format!("{CLUSTER}={},app.kubernetes.io/managed-by={MANAGER}", names.cluster);
     let mut found = Vec::new();
     for kind in [Kind::PersistentVolumeClaim, Kind::Pod, Kind::Job] {
@@ -55,6 +62,7 @@ pub(super) async fn unapplied(
             .filter(|object| kind != Kind::Pod || names.ordinal(&object.name_any()).is_some());
         found.extend(kept.map(|object| (kind, object.metadata)));
     }
+
     let secrets = secret_names(cluster).into_iter().chain(uploads).map(|name| (Kind::Secret, name));
     let config_maps = [names.genesis(), names.ceremony()].map(|name| (Kind::ConfigMap, name));
     let reads = secrets.chain(config_maps).map(|(kind, name)| async move {
@@ -63,7 +71,7 @@ pub(super) async fn unapplied(
                 && object
                     .labels()
                     .get("app.kubernetes.io/managed-by")
-                    .is_some_and(|by| by == MANAGER)
+                    .is_some_and(|manager| manager == MANAGER)
         });
         kube::Result::<_>::Ok(object.map(|object| (kind, object.metadata)))
     });

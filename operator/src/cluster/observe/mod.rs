@@ -1,6 +1,12 @@
-//! All input of a pass: the API server's objects and the nodes' answers.
+//! The observe stage, with which a reconcile begins. It reads the cluster's objects from the API
+//! server, polls its nodes, and builds the [`ClusterView`] from which the plan is computed.
 //!
-//! Read afresh in every pass and never from a cache: what is decided here cannot be undone.
+//! Invariant: objects are read anew in every reconcile, never from a cache, because the decisions
+//! that follow cannot be undone.
+//!
+//! The genesis is the signed document that starts the chain, and an epoch is a period with fixed
+//! validators. The admin key signs changes of the validators, and the control key authenticates
+//! the operator to the nodes.
 
 pub(crate) mod components;
 mod events;
@@ -52,7 +58,7 @@ use std::{
     sync::Arc,
 };
 
-/// The input of a pass, and the secret that only [`crate::cluster::apply`] may use.
+/// The input of a reconcile, with the secret keys that only [`crate::cluster::apply`] may use.
 pub struct Observation {
     /// The input of the pure functions.
     pub view: ClusterView,
@@ -60,23 +66,25 @@ pub struct Observation {
     pub admin: Option<SecretKey>,
     /// The control key.
     pub control: Option<SecretKey>,
-    /// The nodes, if there is a control key to speak to them.
+    /// The client of the nodes, if there is a control key to authenticate with.
     pub nodes: Option<Arc<dyn NodeClient>>,
-    /// The clock by which the steps date their orders.
+    /// The clock from which the steps compute when a reconfiguration expires.
     pub clock: Clock,
 }
 
-/// The API server's answer for an API that it lacks. It has no reason by which `is_not_found` would
-/// know it, because the body is plain text.
+/// The HTTP status for an API that the server lacks. The body is plain text, so it has no reason
+/// that `is_not_found` would recognize.
 const NO_SUCH_API: u16 = 404;
 /// How many objects of a namespace are read at a time.
-const PAGE: u32 = 250;
+const PAGE_SIZE: u32 = 250;
 
-/// Looks at everything. `known` is the newest epoch that was proven before, and then the one that is
-/// proven now: it saves asking for the ends of all epochs since the genesis.
+/// Observes a cluster.
+///
+/// `known` caches the newest proven epoch, and is updated here. It saves fetching the proofs of all
+/// epochs since the genesis.
 ///
 /// # Errors
-/// If the API server does not answer. Nodes that do not answer are part of what is seen.
+/// If a request to the API server fails. A node that does not respond is part of the observation.
 pub async fn observe(
     client: &Client,
     connector: &dyn Connector,
@@ -84,14 +92,17 @@ pub async fn observe(
     cluster: Cluster,
     known: &KnownEpoch,
 ) -> Result<Observation, kube::Error> {
-    let (namespace, now) = (&cluster.names.namespace, clock.now());
+    let namespace = &cluster.names.namespace;
+    let now = clock.now();
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let pods: Api<KubePod> = Api::namespaced(client.clone(), namespace);
     let of_cluster = labelled(&cluster.names.selector());
-    let (admin_name, control_name) = (cluster.admin_secret(), cluster.names.control_key());
-    let (gateway_name, genesis_name) = (cluster.names.gateway_key(), cluster.names.genesis());
+    let admin_name = cluster.admin_secret();
+    let control_name = cluster.names.control_key();
+    let gateway_name = cluster.names.gateway_key();
+    let genesis_name = cluster.names.genesis();
 
     let live =
         try_join_all(resources::keys(&cluster).into_iter().map(|key| get(client, namespace, key)));
@@ -106,36 +117,42 @@ pub async fn observe(
         pods.list(&of_cluster),
     )?;
     let live: BTreeMap<Key, serde_json::Value> = live.into_iter().flatten().collect();
+
     let (admin_key, admin) = read_admin_key(admin.as_ref(), &cluster);
     let (control_key, control) = read_key(control.as_ref(), &cluster.uid);
     let (gateway_key, _) = read_key(gateway.as_ref(), &cluster.uid);
+
     if let Some(genesis) = genesis.as_mut().filter(|_| cluster.status.bootstrapped) {
-        // Until it is gone it is read as before, and then it is made again as the nodes hold it.
+        // A terminating genesis is used until it is gone, and then recreated from the nodes' copy.
         genesis.metadata.deletion_timestamp = None;
-        // The volumes of a living chain have the same note. It is in the template of the pods, so
-        // an edit of the one on the genesis would replace them all.
-        let noted = claims.iter().filter_map(|claim| claim.labels().get(CLUSTER_UID));
-        let noted: Vec<&String> = noted.collect();
+        // The volumes of a running chain have the same UID as a label, and theirs wins. The UID is
+        // in the pod template, so an edit of the annotation would otherwise replace all pods.
+        let volume_uids = claims.iter().filter_map(|claim| claim.labels().get(CLUSTER_UID));
+        let volume_uids: Vec<&String> = volume_uids.collect();
         let annotations = genesis.annotations_mut();
-        let is_edited = annotations.get(CLUSTER_UID).is_none_or(|uid| !noted.contains(&uid));
-        if let Some(uid) = noted.first().filter(|_| is_edited) {
+        let is_edited = annotations.get(CLUSTER_UID).is_none_or(|uid| !volume_uids.contains(&uid));
+        if let Some(uid) = volume_uids.first().filter(|_| is_edited) {
             annotations.insert(CLUSTER_UID.into(), (*uid).clone());
         }
     }
-    let restored_from =
-        genesis.as_ref().and_then(|it| it.annotations().get(RESTORED_FROM).cloned());
+
+    let restored_from = genesis
+        .as_ref()
+        .and_then(|config_map| config_map.annotations().get(RESTORED_FROM).cloned());
     let noted_safeguards =
         genesis.as_ref().and_then(|genesis| genesis.annotations().get(SAFEGUARDS).cloned());
-    let bootstrap_version =
-        genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_VERSION).cloned());
+    let bootstrap_version = genesis
+        .as_ref()
+        .and_then(|config_map| config_map.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
+
     let mut view = ClusterView {
         admin_key,
         control_key_terminating: control_key == AdminKey::Terminating,
         control_key: match control_key {
             AdminKey::Present { key, .. } => Ok(Some(key.fingerprint())),
             AdminKey::Missing | AdminKey::Terminating => Ok(None),
-            AdminKey::Unreadable(why) => Err(why),
+            AdminKey::Unreadable(reason) => Err(reason),
         },
         gateway_key: match gateway_key {
             AdminKey::Present { key, .. } => Some(key.fingerprint()),
@@ -169,10 +186,12 @@ pub async fn observe(
         polled_ms: 0..0,
         cluster,
     };
+
     if view.cluster.spec.owners().is_some() {
         let files = config_maps.get_opt(&view.cluster.names.ceremony()).await?;
         view.ceremony = read_ceremony(files.as_ref());
     }
+
     let stateful_set = view.stateful_set().and_then(|set| set.uid().map(str::to_string));
     view.volumes = volumes(client, &view.cluster, stateful_set.as_deref(), &claims.items).await?;
     view.pods = pods
@@ -181,76 +200,91 @@ pub async fn observe(
         .collect();
     view.adopt_stamped_pods();
     zones::observe(client, &mut view).await?;
-    let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items, now).await;
+
+    // Some failures of pods and volume claims show only in Events.
+    let mut start_failures =
+        hindrances(client, &view.cluster.names.namespace, &pods.items, now).await;
     for pod in view.pods.values_mut() {
-        let hindrance = told.remove(&pod.name);
-        let told = hindrance.map(|why| format!("its container does not start: {why}"));
-        pod.failure = pod.failure.take().or(told);
+        let hindrance = start_failures.remove(&pod.name);
+        let message = hindrance.map(|reason| format!("its container does not start: {reason}"));
+        pod.failure = pod.failure.take().or(message);
     }
-    let waits = |at: &usize| view.volumes.get(at).is_some_and(|volume| volume.pending);
-    if view.pods.iter().any(|(ordinal, pod)| !pod.running && waits(ordinal)) {
-        let mut told = unprovisioned(client, &view.cluster.names.namespace, &view.volumes).await;
+
+    let is_pending =
+        |ordinal: &usize| view.volumes.get(ordinal).is_some_and(|volume| volume.pending);
+    if view.pods.iter().any(|(ordinal, pod)| !pod.running && is_pending(ordinal)) {
+        let mut provisioning_failures =
+            unprovisioned(client, &view.cluster.names.namespace, &view.volumes).await;
         for (ordinal, pod) in &mut view.pods {
-            // Events of a claim that has its volume by now say nothing about the pod, which may vote.
+            // Events of a claim that is bound by now say nothing about the pod, which may vote.
             let volume = view.volumes.get_mut(ordinal).filter(|volume| volume.pending);
             let Some(volume) = volume else { continue };
-            let Some(why) = told.remove(&volume.uid) else { continue };
-            volume.provisioning_failure = Some(why.clone());
-            let why = format!("its volume claim {} gets no volume: {why}", volume.name);
-            let all: Vec<String> = pod.failure.take().into_iter().chain([why]).collect();
+            let Some(reason) = provisioning_failures.remove(&volume.uid) else { continue };
+            volume.provisioning_failure = Some(reason.clone());
+            let reason = format!("its volume claim {} gets no volume: {reason}", volume.name);
+            let all: Vec<String> = pod.failure.take().into_iter().chain([reason]).collect();
             pod.failure = Some(all.join("; "));
         }
     }
+
     if let Some(uid) = &stateful_set
         && view.pods.len() < view.cluster.replicas
     {
         view.pods_refused = pods_refused(client, &view.cluster.names.namespace, uid).await;
     }
+
     view.gateway_failure = gateway_failure(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
     view.before_protocol_4 = protocol::outdated(client, connector, &view, &pods.items, now).await?;
 
-    // They are large, and the nodes may take seconds to answer.
+    // The lists are large, and the nodes may take seconds to respond.
     drop((claims, pods));
     let nodes = match &control {
         Some(key) => match connector.connect(key) {
             Ok(nodes) => Some(nodes),
-            Err(why) => {
-                view.control_key = Err(why.to_string());
+            Err(reason) => {
+                view.control_key = Err(reason.to_string());
                 None
             }
         },
         None => None,
     };
+
     if let Some(nodes) = &nodes {
         if view.genesis == GenesisConfigMap::Missing
             && let Some(regained) = regain(nodes.as_ref(), &view).await
         {
             view.genesis = regained;
         }
-        let asked_ms = clock.now_ms();
+
+        let poll_started_ms = clock.now_ms();
         let responses = poll(client, nodes.as_ref(), clock, &view, known).await;
-        (view.reports, view.epoch) = (responses.reports, responses.epoch);
-        (view.storage, view.histories) = (responses.storage, responses.histories);
-        view.polled_ms = asked_ms..clock.now_ms();
+        view.reports = responses.reports;
+        view.epoch = responses.epoch;
+        view.storage = responses.storage;
+        view.histories = responses.histories;
+        view.polled_ms = poll_started_ms..clock.now_ms();
     }
     Ok(Observation { view, admin, control, nodes, clock: clock.clone() })
 }
 
-/// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
+/// Returns the status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
 async fn recovery_backup(
     client: &Client,
     cluster: &Cluster,
 ) -> Result<Option<CretoBackupStatus>, kube::Error> {
     let bootstrap = cluster.spec.bootstrap.as_ref().filter(|_| !cluster.status.bootstrapped);
-    let Some(name) = bootstrap.and_then(|it| it.recovery.backup.as_ref()) else { return Ok(None) };
+    let Some(name) = bootstrap.and_then(|bootstrap| bootstrap.recovery.backup.as_ref()) else {
+        return Ok(None);
+    };
+
     let backups: Api<DeserializeGuard<CretoBackup>> =
         Api::namespaced(client.clone(), &cluster.names.namespace);
     Ok(backups.get_opt(name).await?.and_then(|backup| backup.0.ok()?.status))
 }
 
-/// The storage class of the spec, if it does not exist. Without the permission to get it, that
-/// shows only once a claim waits for a volume.
+/// Returns the spec's storage class, if it does not exist. Without permission to get it, the
+/// problem shows only once a claim waits for a volume.
 async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<String>, kube::Error> {
     // An empty name asks for volumes without a class.
     let class = cluster.spec.storage.storage_class_name.as_ref().filter(|name| !name.is_empty());
@@ -263,9 +297,11 @@ async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<Stri
     }
 }
 
-/// The volumes of the pods. `ours` are the claims with the labels of the cluster. A pod gets any
-/// claim of the right name, even one that somebody else made, so the others are looked for by name.
-/// A claim that no pod needs is none of ours: it neither grows nor goes with the cluster.
+/// Returns the pods' volume claims, by ordinal. `ours` are the claims with the cluster's labels.
+///
+/// A pod gets any claim of the right name, even one that somebody else created, so missing ones are
+/// searched by name. An unlabelled claim that no pod needs is ignored: it is neither resized nor
+/// deleted with the cluster.
 async fn volumes(
     client: &Client,
     cluster: &Cluster,
@@ -289,34 +325,34 @@ async fn volumes(
     Ok(volumes)
 }
 
-/// Reads objects page by page and keeps those that are `is_relevant`. Others may have so many in the
-/// namespace that the operator would run out of memory.
+/// Lists objects page by page, and keeps the relevant ones. The namespace may hold so many others
+/// that the operator would run out of memory.
 async fn list<K>(
     api: &Api<K>,
-    mut asked: ListParams,
+    mut params: ListParams,
     is_relevant: impl Fn(&K) -> bool,
 ) -> Result<Vec<K>, kube::Error>
 where
     K: Clone + DeserializeOwned + Debug,
 {
     let mut found = Vec::new();
-    asked.limit = Some(PAGE);
+    params.limit = Some(PAGE_SIZE);
     loop {
-        let page = api.list(&asked).await?;
+        let page = api.list(&params).await?;
         found.extend(page.items.into_iter().filter(&is_relevant));
-        asked.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if asked.continue_token.is_none() {
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
             return Ok(found);
         }
     }
 }
 
-/// Lists the objects that have these labels.
+/// Returns the parameters to list the objects that have these labels.
 fn labelled(labels: &BTreeMap<String, String>) -> ListParams {
     ListParams::default().labels(&label_selector(labels))
 }
 
-/// Why a pod of the gateway is not ready, as Kubernetes tells it.
+/// Returns why a pod of the gateway is not ready, according to Kubernetes.
 async fn gateway_failure(
     client: &Client,
     view: &ClusterView,
@@ -327,36 +363,40 @@ async fn gateway_failure(
     if resources::gateway_is_settled(&view.cluster, &view.live) {
         return Ok(None);
     }
+
     let pods: Api<KubePod> = Api::namespaced(client.clone(), &names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_selector(names))).await?.items;
-    let told = pods.iter().filter_map(|pod| Some((pod.name_any(), failure(pod)?)));
-    let mut told: BTreeMap<String, String> = told.collect();
-    if told.is_empty() {
-        told = hindrances(client, &names.namespace, &pods, now).await;
+
+    let failures = pods.iter().filter_map(|pod| Some((pod.name_any(), failure(pod)?)));
+    let mut failures: BTreeMap<String, String> = failures.collect();
+    if failures.is_empty() {
+        failures = hindrances(client, &names.namespace, &pods, now).await;
     }
-    Ok(told.pop_first().map(|(pod, why)| format!("{pod}: {why}")))
+    Ok(failures.pop_first().map(|(pod, reason)| format!("{pod}: {reason}")))
 }
 
-/// The APIs that the API server has, among those of the optional objects that the spec asks for.
+/// Returns the APIs that the server has, among those of the optional objects in the spec.
 async fn optional_apis(
     client: &Client,
     cluster: &Cluster,
 ) -> Result<BTreeSet<&'static str>, kube::Error> {
-    let asked = resources::optional(cluster).into_iter().filter(|(_, asked)| *asked);
-    let needed: BTreeSet<_> = asked.filter_map(|(key, _)| key.kind.optional_api()).collect();
-    let mut there = BTreeSet::new();
+    let requested = resources::optional(cluster).into_iter().filter(|(_, requested)| *requested);
+    let needed: BTreeSet<_> = requested.filter_map(|(key, _)| key.kind.optional_api()).collect();
+
+    let mut available = BTreeSet::new();
     for api in needed {
         match client.list_api_group_resources(api).await {
             Ok(_) => {
-                there.insert(api);
+                available.insert(api);
             }
             Err(kube::Error::Api(status)) if status.code == NO_SUCH_API => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(there)
+    Ok(available)
 }
 
+/// Reads one of the cluster's objects as JSON, if it exists.
 async fn get(
     client: &Client,
     namespace: &str,
@@ -365,8 +405,8 @@ async fn get(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
     let object = match api.get_opt(&key.name).await {
-        // An installation whose role is of an earlier version; if the spec asks for such an object,
-        // making it fails with the API server's own sentence.
+        // The operator's role may be of an earlier release. If the spec asks for such an object,
+        // creating it fails with the API server's own message.
         Err(kube::Error::Api(status))
             if key.kind.is_optional() && (status.is_forbidden() || status.code == NO_SUCH_API) =>
         {
@@ -374,6 +414,7 @@ async fn get(
         }
         found => found?,
     };
+
     match object {
         Some(mut object) => {
             keep_writers_of_metadata(&mut object);
@@ -383,11 +424,11 @@ async fn get(
     }
 }
 
-/// Removes the notes of who wrote which field, which are about half of an object. Only those on
-/// metadata are read.
+/// Strips `managedFields`, which is about half of an object, to the entries about metadata. The
+/// operator reads no others.
 fn keep_writers_of_metadata(object: &mut DynamicObject) {
-    for note in object.metadata.managed_fields.iter_mut().flatten() {
-        if let Some(FieldsV1(serde_json::Value::Object(fields))) = &mut note.fields_v1 {
+    for entry in object.metadata.managed_fields.iter_mut().flatten() {
+        if let Some(FieldsV1(serde_json::Value::Object(fields))) = &mut entry.fields_v1 {
             fields.retain(|field, _| field == "f:metadata");
         }
     }

@@ -1,4 +1,11 @@
-//! Asks the nodes, and attests those that nobody knows yet.
+//! Polls a cluster's nodes at the end of the observe stage, and checks who they are.
+//!
+//! A node is trusted as a validator if it proves the key that the newest epoch (a period with fixed
+//! validators) names for its pod. Any other node is attested: it presents its key and its pod's
+//! ServiceAccount token, which the API server reviews. Before the genesis, which starts the chain,
+//! that applies to all nodes.
+//!
+//! Invariant: an epoch is believed only with a chain of signatures from the genesis.
 
 use crate::{
     clock::Clock,
@@ -33,8 +40,8 @@ use std::{
 };
 use tracing::debug;
 
-/// The newest epoch of a cluster that was proven, for all looks at it: what is proven once need not
-/// be asked for again.
+/// The newest proven epoch of a cluster. It is shared by all its reconciles, so that no proof is
+/// fetched twice.
 pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
 
 /// The parts of a [`ClusterView`] that come from the nodes.
@@ -46,7 +53,8 @@ pub(super) struct Responses {
     pub(super) epoch: Option<Arc<ProvenEpoch>>,
 }
 
-/// Asks all nodes at once. Returns the newest epoch that they prove, once there is a chain.
+/// Polls all nodes concurrently. Once there is a chain, the result includes the newest epoch that
+/// they prove.
 pub(super) async fn poll(
     client: &Client,
     nodes: &dyn NodeClient,
@@ -54,42 +62,51 @@ pub(super) async fn poll(
     view: &ClusterView,
     known: &KnownEpoch,
 ) -> Responses {
-    let pods =
-        || view.pods.iter().filter_map(|(at, pod)| Some((*at, pod, control_address(pod.ip?))));
+    let pods = || {
+        view.pods
+            .iter()
+            .filter_map(|(ordinal, pod)| Some((*ordinal, pod, control_address(pod.ip?))))
+    };
     let GenesisConfigMap::Present { genesis, created_for, .. } = &view.genesis else {
         let attested = pods().map(|(ordinal, pod, address)| async move {
-            let answer = attest(client, nodes, clock, view, &view.cluster.uid, pod, address).await;
-            (ordinal, answer.map_or_else(Report::from, Report::Attested))
+            let response =
+                attest(client, nodes, clock, view, &view.cluster.uid, pod, address).await;
+            (ordinal, response.map_or_else(Report::from, Report::Attested))
         });
         let mut reports = join_all(attested).await.into_iter().collect();
         try_datagrams(nodes, view, &mut reports).await;
         return Responses { reports, ..Responses::default() };
     };
-    let questions = pods().map(|(ordinal, pod, address)| async move {
+
+    let requests = pods().map(|(ordinal, pod, address)| async move {
         (ordinal, pod, address, nodes.report(address).await)
     });
-    let answers = join_all(questions).await;
+    let responses = join_all(requests).await;
+
     let chain = genesis.genesis.chain_id();
     let first = || Arc::new(ProvenEpoch::first(&genesis.genesis));
-    let before = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let before = before.filter(|before| before.chain == chain).unwrap_or_else(first);
-    let claims = answers.iter().filter_map(|(.., address, answer)| {
-        let (_, report) = answer.as_ref().ok()?;
+    let cached = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let cached = cached.filter(|cached| cached.chain == chain).unwrap_or_else(first);
+    let claims = responses.iter().filter_map(|(.., address, response)| {
+        let (_, report) = response.as_ref().ok()?;
         Some((*address, report.status.epoch))
     });
-    let epoch = newest_epoch(nodes, before, &claims.collect::<Vec<_>>(), known).await;
-    let storage = answers.iter().filter_map(|(ordinal, .., answer)| {
-        let (key, report) = answer.as_ref().ok()?;
+    let epoch = newest_epoch(nodes, cached, &claims.collect::<Vec<_>>(), known).await;
+
+    let storage = responses.iter().filter_map(|(ordinal, .., response)| {
+        let (key, report) = response.as_ref().ok()?;
         epoch.validators.by_key(key).and(report.storage).map(|storage| (*ordinal, storage))
     });
-    let histories = answers.iter().filter_map(|(ordinal, .., answer)| {
-        let (_, report) = answer.as_ref().ok()?;
+    let histories = responses.iter().filter_map(|(ordinal, .., response)| {
+        let (_, report) = response.as_ref().ok()?;
         Some((*ordinal, cretoai_control::account::history(report)))
     });
-    let (storage, histories) = (storage.collect(), histories.collect());
+    let storage = storage.collect();
+    let histories = histories.collect();
+
     let classifier = &Classifier { client, nodes, clock, view, uid: created_for, epoch: &epoch };
-    let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
-        let report = match answer {
+    let reports = responses.into_iter().map(|(ordinal, pod, address, response)| async move {
+        let report = match response {
             Ok((key, report)) => {
                 classifier.report(ordinal, pod, address, key, report.status).await?
             }
@@ -101,8 +118,9 @@ pub(super) async fn poll(
     Responses { reports, storage, histories, epoch: Some(epoch) }
 }
 
-/// Has the nodes find out by UDP whether they reach each other, once all of them wait for the
-/// genesis. The chain may be born in this pass, so that this takes no longer than the answers need.
+/// Has the nodes test whether they reach each other by UDP, once all of them wait for the genesis.
+///
+/// The chain may be bootstrapped in this reconcile, so this takes no longer than the responses do.
 async fn try_datagrams(
     nodes: &dyn NodeClient,
     view: &ClusterView,
@@ -113,27 +131,31 @@ async fn try_datagrams(
         // Nodes of an earlier version measure nothing.
         let waits = attested.chain_id.is_none() && attested.measured.is_some();
         let pod = view.pods.get(&ordinal).filter(|_| waits)?;
-        let (address, key) = (control_address(pod.ip?), attested.key.clone());
+        let address = control_address(pod.ip?);
+        let key = attested.key.clone();
         Some((ordinal, Contact { pod: pod.name.clone(), address, key }))
     };
-    let all: Option<Vec<(usize, Contact)>> = (0..view.cluster.replicas).map(waiting).collect();
-    let Some(all) = all.filter(|all| all.len() > 1) else { return };
-    let answers = all.iter().map(|(own, node)| {
-        let others = all.iter().filter(|(other, _)| other != own);
+
+    let contacts: Option<Vec<(usize, Contact)>> = (0..view.cluster.replicas).map(waiting).collect();
+    let Some(contacts) = contacts.filter(|contacts| contacts.len() > 1) else { return };
+
+    let responses = contacts.iter().map(|(own, node)| {
+        let others = contacts.iter().filter(|(other, _)| other != own);
         let peers = others.map(|(_, other)| SocketAddr::new(other.address.ip(), PEER_PORT));
         let peers: Vec<SocketAddr> = peers.collect();
         async move { nodes.datagrams(node, &peers).await }
     });
-    for ((own, node), answer) in all.iter().zip(join_all(answers).await) {
-        let longest = match answer {
+
+    for ((own, node), response) in contacts.iter().zip(join_all(responses).await) {
+        let longest = match response {
             Ok(longest) => longest,
             Err(error) => {
-                // It is told to people and decides nothing.
+                // The result is only reported to people, and decides nothing.
                 debug!(pod = node.pod, %error, "a node did not try datagrams");
                 continue;
             }
         };
-        let others = all.iter().map(|(other, _)| *other).filter(|other| other != own);
+        let others = contacts.iter().map(|(other, _)| *other).filter(|other| other != own);
         if let Some(Report::Attested(attested)) = reports.get_mut(own)
             && let Some(measured) = &mut attested.measured
         {
@@ -142,16 +164,18 @@ async fn try_datagrams(
     }
 }
 
-/// The genesis of a chain that lives, although its ConfigMap is gone: as any node holds it. It
-/// counts only if it verifies and has the id that the status names.
+/// Recovers the genesis of a running chain from any node, after its ConfigMap was deleted.
+///
+/// A node's copy counts only if it verifies and has the chain id that the status names.
 pub(super) async fn regain(nodes: &dyn NodeClient, view: &ClusterView) -> Option<GenesisConfigMap> {
     let status = &view.cluster.status;
     let chain = status.chain_id.as_deref().filter(|_| status.bootstrapped)?;
     let addresses = view.pods.values().filter_map(|pod| Some(control_address(pod.ip?)));
-    let answers = join_all(addresses.map(|address| nodes.genesis(address))).await;
-    let genesis = answers.into_iter().flatten().find(|signed| {
+    let responses = join_all(addresses.map(|address| nodes.genesis(address))).await;
+    let genesis = responses.into_iter().flatten().find(|signed| {
         signed.genesis.chain_id().to_string() == chain && signed.verify(&MlDsa87).is_ok()
     })?;
+
     // The label that only our StatefulSets set.
     let created_for = view.volumes.values().find_map(|volume| volume.cluster_uid.clone())?;
     Some(GenesisConfigMap::Present {
@@ -166,22 +190,22 @@ pub(super) async fn regain(nodes: &dyn NodeClient, view: &ClusterView) -> Option
 
 impl From<NodeError> for Report {
     fn from(error: NodeError) -> Self {
-        let why = error.to_string();
+        let reason = error.to_string();
         match error {
             NodeError::Control(ControlError::Handshake { source, .. })
                 if source.kind() == ErrorKind::InvalidData =>
             {
-                Self::Refused(why)
+                Self::Refused(reason)
             }
             NodeError::Control(ControlError::Connect { source, .. })
                 if source.kind() == ErrorKind::ConnectionRefused =>
             {
-                Self::NotServing(why)
+                Self::NotServing(reason)
             }
             NodeError::Control(ControlError::Refused { .. } | ControlError::Attestation { .. }) => {
-                Self::Refused(why)
+                Self::Refused(reason)
             }
-            _ => Self::Silent(why),
+            _ => Self::Silent(reason),
         }
     }
 }
@@ -189,16 +213,16 @@ impl From<NodeError> for Report {
 /// Why a node is not attested.
 #[derive(Debug, thiserror::Error)]
 enum Unattested {
-    /// The node gave no answer that counts.
+    /// The node gave no valid response.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The API server did not judge the token.
+    /// The TokenReview request failed.
     #[error("the TokenReview of its token failed: {}", Failure::of_request(.0))]
     Review(#[source] kube::Error),
-    /// The answer is not that of the pod at the address.
+    /// The response is not from the pod at that address.
     #[error(transparent)]
     Unproven(#[from] PodIdentityError),
-    /// The answer holds no signature by which the node agrees to be a validator.
+    /// The response has no valid signature by which the node agrees to be a validator.
     #[error(transparent)]
     Possession(#[from] AttestationError),
 }
@@ -216,37 +240,40 @@ impl From<Unattested> for Report {
     }
 }
 
-/// Follows the ends of epochs from the one that is known to the newest that any node proves, however
-/// many there are: in an earlier epoch the present validators would be strangers. A node that claims
-/// an epoch and proves none costs a question, and nothing else.
+/// Returns the newest epoch that any node proves, by verifying each epoch's end from `cached` on.
+///
+/// There is no limit on their number, because in an earlier epoch the current validators would
+/// count as foreign. A node that claims an epoch and proves none costs one request, and nothing
+/// else.
 async fn newest_epoch(
     nodes: &dyn NodeClient,
-    before: Arc<ProvenEpoch>,
+    cached: Arc<ProvenEpoch>,
     claims: &[(SocketAddr, u64)],
     known: &KnownEpoch,
 ) -> Arc<ProvenEpoch> {
-    let mut newest = before;
+    let mut newest = cached;
     loop {
         let number = newest.validators.epoch;
         let later = claims.iter().filter(|(_, epoch)| *epoch > number.0);
-        let mut answers: FuturesUnordered<_> =
+        let mut responses: FuturesUnordered<_> =
             later.map(|(address, _)| nodes.epoch_ends(*address, number)).collect();
         let mut epoch = newest.as_ref().clone();
-        // An answer holds a few ends only. The first that proves one suffices, so that no slow node
-        // holds up a long way.
+        // A response holds only a few ends. The first response that proves one suffices, so that a
+        // slow node cannot delay every round.
         while epoch.validators.epoch == number
-            && let Some(answer) = answers.next().await
+            && let Some(response) = responses.next().await
         {
-            let Ok(ends) = answer else { continue };
+            let Ok(ends) = response else { continue };
             if let Err(error) = epoch.follow(&ends, &MlDsa87) {
                 debug!(%error, "a node claims a later epoch and does not prove it");
             }
         }
+
         if epoch.validators.epoch == number {
             return newest;
         }
         newest = Arc::new(epoch);
-        // Now, because the pass may end before the way does.
+        // Save the progress now, because the reconcile may end before the loop does.
         *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&newest));
     }
 }
@@ -257,13 +284,14 @@ struct Classifier<'a> {
     nodes: &'a dyn NodeClient,
     clock: &'a Clock,
     view: &'a ClusterView,
-    /// UID of the CretoCluster that the chain was born under.
+    /// UID of the CretoCluster that bootstrapped the chain.
     uid: &'a str,
     epoch: &'a ProvenEpoch,
 }
 
 impl Classifier<'_> {
-    /// Nothing for the pod of a validator that left, or that nobody asked for.
+    /// Classifies the node that responded with `key`. Returns `None` for a pod that is no validator
+    /// and that the spec does not ask for, such as that of a validator that left.
     async fn report(
         &self,
         ordinal: usize,
@@ -280,21 +308,27 @@ impl Classifier<'_> {
         if member.is_none() && ordinal >= self.view.cluster.replicas {
             return None;
         }
-        let (chain, proven) = (self.epoch.chain.to_string(), self.epoch.validators.epoch.0);
-        // The epochs of another chain are proven by nobody here.
+
+        let chain = self.epoch.chain.to_string();
+        let proven = self.epoch.validators.epoch.0;
+        // Only this chain's epochs can be proven here, so a node of another chain is attested
+        // below.
         if status.epoch > proven && status.chain_id.as_ref() == Some(&chain) {
-            // It may be a validator there, and who joins now is free to be taken away.
+            // It may be a validator in that epoch, and as a joining node it would be free to
+            // disrupt.
             return Some(Report::Silent(format!(
                 "it is in epoch {}, and no node has proven a later one than {proven} yet",
                 status.epoch
             )));
         }
+
         let attested =
             attest(self.client, self.nodes, self.clock, self.view, self.uid, pod, address).await;
         let attested = match attested {
             Ok(attested) => attested,
             Err(error) => return Some(Report::from(error)),
         };
+
         let other_chain = attested.chain_id.filter(|held| *held != chain);
         Some(if let Some(held) = other_chain {
             Report::Refused(format!("its volume holds chain {held}, not {chain}"))
@@ -309,6 +343,7 @@ impl Classifier<'_> {
     }
 }
 
+/// Obtains a node's key, and checks with the API server that the node runs in `pod`.
 async fn attest(
     client: &Client,
     nodes: &dyn NodeClient,
@@ -319,10 +354,12 @@ async fn attest(
     address: SocketAddr,
 ) -> Result<Attested, Unattested> {
     let nonce: [u8; 32] = rand::random();
-    let asked = clock.now();
+    let requested_at = clock.now();
     let (key, attestation) = nodes.attest(address, &nonce, &view.cluster.chain()).await?;
-    let measured = attestation.preflight.map(|found| measured(found, asked, clock.now()));
+    let measured =
+        attestation.preflight.map(|preflight| measured(preflight, requested_at, clock.now()));
     check_claims(&attestation, cluster_uid, pod)?;
+
     let audience = token_audience(cluster_uid);
     let review = TokenReview {
         spec: TokenReviewSpec {
@@ -335,6 +372,7 @@ async fn attest(
     let review =
         reviews.create(&PostParams::default(), &review).await.map_err(Unattested::Review)?;
     check_token(&review.status.unwrap_or_default(), &audience, &view.cluster, pod)?;
+
     Ok(Attested {
         key,
         possession: attestation.possession_signature()?,
@@ -344,17 +382,21 @@ async fn attest(
     })
 }
 
-/// The node's clock, compared with the operator's between question and answer. Where the moment of
-/// the answer leaves a range, the clock gets the benefit of the doubt.
-fn measured(found: Preflight, asked: Timestamp, answered: Timestamp) -> Measurements {
-    let clock = i64::try_from(found.clock_ms).unwrap_or(i64::MAX);
-    let (least, most) = (
-        clock.saturating_sub(answered.as_millisecond()),
-        clock.saturating_sub(asked.as_millisecond()),
-    );
+/// Converts a node's preflight figures, and compares its clock with the operator's.
+///
+/// The node read its clock at some time between request and response. Of the offsets that this
+/// allows, the one closest to zero is used.
+fn measured(
+    preflight: Preflight,
+    requested_at: Timestamp,
+    responded_at: Timestamp,
+) -> Measurements {
+    let clock = i64::try_from(preflight.clock_ms).unwrap_or(i64::MAX);
+    let least = clock.saturating_sub(responded_at.as_millisecond());
+    let most = clock.saturating_sub(requested_at.as_millisecond());
     let clock_ahead_ms = if least > 0 { least } else { most.min(0) };
     Measurements {
-        synced_write_ms: found.synced_write_ms,
+        synced_write_ms: preflight.synced_write_ms,
         clock_ahead_ms,
         datagrams: BTreeMap::new(),
     }
@@ -363,14 +405,14 @@ fn measured(found: Preflight, asked: Timestamp, answered: Timestamp) -> Measurem
 /// Why a node is not believed to be the pod at its address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PodIdentityError {
-    /// It says that it is another one.
+    /// The node claims to be another pod, or of another cluster.
     #[error("it says that its {what} is {said:?}, but the API server says {expected:?}")]
     Claim {
         /// Which claim.
         what: &'static str,
-        /// The node's word.
+        /// The value that the node reports.
         said: String,
-        /// The API server's word.
+        /// The value that the API server has.
         expected: String,
     },
     /// The API server does not know its token.
@@ -399,7 +441,7 @@ pub enum PodIdentityError {
     },
 }
 
-/// Whether a node says that it is the pod that the API server has at this address.
+/// Checks that a node claims to be the pod that the API server has at its address.
 ///
 /// # Errors
 /// The first claim that does not hold.
@@ -421,11 +463,11 @@ pub fn check_claims(
     Ok(())
 }
 
-/// Whether the API server vouches that the token is of this very pod, and meant for this cluster's
-/// operator.
+/// Checks that, according to the TokenReview, the token is of this very pod and meant for this
+/// cluster's operator.
 ///
 /// # Errors
-/// The first fault.
+/// The first check that fails.
 pub fn check_token(
     review: &TokenReviewStatus,
     audience: &str,
@@ -433,18 +475,20 @@ pub fn check_token(
     pod: &Pod,
 ) -> Result<(), PodIdentityError> {
     if review.authenticated != Some(true) {
-        let why = review.error.as_deref().unwrap_or("not authenticated");
-        return Err(PodIdentityError::Token(why.to_string()));
+        let reason = review.error.as_deref().unwrap_or("not authenticated");
+        return Err(PodIdentityError::Token(reason.to_string()));
     }
-    if !review.audiences.as_deref().unwrap_or_default().iter().any(|one| one == audience) {
+    if !review.audiences.as_deref().unwrap_or_default().iter().any(|granted| granted == audience) {
         return Err(PodIdentityError::Audience(audience.to_string()));
     }
+
     let user = review.user.clone().unwrap_or_default();
     let expected = cluster.names.service_account_user();
     if user.username.as_deref() != Some(expected.as_str()) {
         let found = user.username.unwrap_or_else(|| "nobody".to_string());
         return Err(PodIdentityError::User { found, expected });
     }
+
     let extra = user.extra.unwrap_or_default();
     for (key, expected) in [("pod-name", &pod.name), ("pod-uid", &pod.uid)] {
         let found = extra.get(&format!("authentication.kubernetes.io/{key}"));

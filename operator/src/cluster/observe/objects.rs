@@ -1,4 +1,10 @@
-//! Reads what the API server has.
+//! Converts Kubernetes objects into the types of the cluster view, for the observe stage. It makes
+//! no requests.
+//!
+//! Secrets hold keys, such as the admin key that signs changes of the validators. One ConfigMap
+//! holds the genesis, the signed document that starts the chain. Anybody may have edited these
+//! objects, so invalid content becomes a value that says what is wrong, and never fails the
+//! reconcile.
 
 use crate::{
     clock::unix_ms,
@@ -24,22 +30,24 @@ use k8s_openapi::api::core::v1::{
 use kube::{ResourceExt, api::ObjectMeta};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Whether it goes with the CretoCluster `uid`, or with an earlier one.
-fn fate(metadata: &ObjectMeta, uid: &str) -> (bool, bool) {
+/// Returns whether the CretoCluster `uid` owns an object, and whether the object is about to
+/// disappear: it is being deleted, or only an earlier CretoCluster owns it.
+fn ownership(metadata: &ObjectMeta, uid: &str) -> (bool, bool) {
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
     let owned = owners.iter().any(|owner| owner.uid == uid);
     let of_another = owners.iter().any(|owner| owner.kind == "CretoCluster" && owner.uid != uid);
     (owned, metadata.deletion_timestamp.is_some() || (of_another && !owned))
 }
 
-/// Reads a Secret with a key: the seed becomes a key, or a sentence.
+/// Parses a Secret with the seed of a key. Returns its state, and the secret key if it is usable.
 #[must_use]
 pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretKey>) {
     let Some(secret) = secret else { return (AdminKey::Missing, None) };
-    let (owned, terminating) = fate(&secret.metadata, uid);
+    let (owned, terminating) = ownership(&secret.metadata, uid);
     if terminating {
         return (AdminKey::Terminating, None);
     }
+
     let seed = secret
         .data
         .as_ref()
@@ -52,46 +60,51 @@ pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretK
         }
         Some(Ok(seed)) => match SecretKey::from_seed(&seed) {
             Ok(key) => key,
-            Err(why) => return (AdminKey::Unreadable(why.to_string()), None),
+            Err(error) => return (AdminKey::Unreadable(error.to_string()), None),
         },
     };
+
     let created_for = secret.annotations().get(CLUSTER_UID).cloned();
     (AdminKey::Present { key: key.public_key().clone(), created_for, owned }, Some(key))
 }
 
-/// Reads the admin key: the one that the user brings, or the operator's own. The seed of a key
-/// behind a signer is not known here.
+/// Parses the admin key, which the user supplies or the operator has generated. The secret key is
+/// not available if an external signer holds it.
 pub(super) fn read_admin_key(
     secret: Option<&Secret>,
     cluster: &Cluster,
 ) -> (AdminKey, Option<SecretKey>) {
-    let brought =
+    let user_supplied =
         |key| AdminKey::Present { key, created_for: Some(cluster.uid.clone()), owned: false };
     if let Some(key) = &cluster.signer_key {
-        return (brought(key.clone()), None);
+        return (user_supplied(key.clone()), None);
     }
     match read_key(secret, &cluster.uid) {
-        (AdminKey::Present { key, .. }, seed) if cluster.brings_admin_key() => (brought(key), seed),
+        (AdminKey::Present { key, .. }, seed) if cluster.brings_admin_key() => {
+            (user_supplied(key), seed)
+        }
         found => found,
     }
 }
 
-/// Reads the ConfigMap: a genesis that its own admin key signed, or a sentence.
+/// Parses the genesis ConfigMap, and verifies that the admins that the genesis names have signed
+/// it.
 #[must_use]
 pub fn read_genesis(config_map: Option<&ConfigMap>, uid: &str) -> GenesisConfigMap {
     let Some(config_map) = config_map else { return GenesisConfigMap::Missing };
-    let (owned, terminating) = fate(&config_map.metadata, uid);
+    let (owned, terminating) = ownership(&config_map.metadata, uid);
     if terminating {
         return GenesisConfigMap::Terminating;
     }
+
     let Some(bytes) = config_map.binary_data.as_ref().and_then(|data| data.get(GENESIS_KEY)) else {
         return GenesisConfigMap::Unreadable(format!("its binaryData has no key {GENESIS_KEY:?}"));
     };
     match SignedGenesis::decode(&bytes.0) {
-        Err(why) => GenesisConfigMap::Unreadable(why.to_string()),
+        Err(error) => GenesisConfigMap::Unreadable(error.to_string()),
         Ok(genesis) => {
             match (genesis.verify(&MlDsa87), config_map.annotations().get(CLUSTER_UID)) {
-                (Err(why), _) => GenesisConfigMap::Unreadable(why.to_string()),
+                (Err(error), _) => GenesisConfigMap::Unreadable(error.to_string()),
                 (Ok(()), None) => GenesisConfigMap::Unreadable(format!(
                     "its annotation {CLUSTER_UID} is missing; the volumes have a label of that \
                     name, with the same value"
@@ -112,12 +125,13 @@ pub fn read_genesis(config_map: Option<&ConfigMap>, uid: &str) -> GenesisConfigM
     }
 }
 
-/// An ordinal in the note on the genesis, which anybody may have edited.
+/// Parses an ordinal from the annotation on the genesis. It is bounded, because anybody may have
+/// edited it.
 fn noted_ordinal(text: &str) -> Option<usize> {
     text.parse::<usize>().ok().filter(|ordinal| *ordinal < MAX_MEMBERS)
 }
 
-/// Reads the files that the owners of a chain exchange.
+/// Parses the files that the owners of a chain exchange. A file's suffix gives its type.
 #[must_use]
 pub fn read_ceremony(config_map: Option<&ConfigMap>) -> Ceremony {
     let mut ceremony = Ceremony::default();
@@ -129,9 +143,9 @@ pub fn read_ceremony(config_map: Option<&ConfigMap>) -> Ceremony {
         {
             ceremony.offers.push(offer);
         } else if name.ends_with(ORDER)
-            && let Ok(order) = decode::<SignedReconfig>(&bytes)
+            && let Ok(reconfiguration) = decode::<SignedReconfig>(&bytes)
         {
-            ceremony.orders.insert(name.clone(), order);
+            ceremony.orders.insert(name.clone(), reconfiguration);
         } else if name.ends_with(GENESIS)
             && let Ok(genesis) = SignedGenesis::decode(&bytes)
         {
@@ -152,6 +166,7 @@ pub fn read_ceremony(config_map: Option<&ConfigMap>) -> Ceremony {
     ceremony
 }
 
+/// Returns the ordinal and state of a claim, if it has the name of one of the cluster's volumes.
 pub(super) fn read_volume(
     claim: &PersistentVolumeClaim,
     cluster: &Cluster,
@@ -160,11 +175,12 @@ pub(super) fn read_volume(
     let name = claim.metadata.name.clone()?;
     let ordinal = cluster.names.volume_ordinal(&name)?;
     let owners = claim.metadata.owner_references.as_deref().unwrap_or_default();
-    let (owned, terminating) = fate(&claim.metadata, &cluster.uid);
+    let (owned, terminating) = ownership(&claim.metadata, &cluster.uid);
     // An earlier version let volumes belong to their StatefulSet.
     let of_an_earlier_set = owners
         .iter()
         .any(|owner| owner.kind == "StatefulSet" && Some(owner.uid.as_str()) != stateful_set);
+
     let requests = claim
         .spec
         .as_ref()
@@ -176,18 +192,20 @@ pub(super) fn read_volume(
         .unwrap_or_default();
     let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref());
     let capacity = capacity.and_then(|capacity| Some(capacity.get("storage")?.0.clone()));
-    let has = capacity.as_deref().and_then(quantity::thousandths);
+    let actual = capacity.as_deref().and_then(quantity::thousandths);
     let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let resize_pending =
-        conditions.find(|one| one.type_ == "FileSystemResizePending" && one.status == "True");
+    let resize_pending = conditions.find(|condition| {
+        condition.type_ == "FileSystemResizePending" && condition.status == "True"
+    });
+
     let volume = Volume {
         resize_pending_ms: resize_pending
-            .and_then(|one| unix_ms(one.last_transition_time.as_ref()?)),
+            .and_then(|condition| unix_ms(condition.last_transition_time.as_ref()?)),
         class: claim.spec.as_ref().and_then(|spec| spec.storage_class_name.clone()),
         cluster_uid: claim.labels().get(CLUSTER_UID).cloned(),
-        awaiting_expansion: has
+        awaiting_expansion: actual
             .zip(quantity::thousandths(&size))
-            .is_some_and(|(has, asks)| has < asks),
+            .is_some_and(|(actual, requested)| actual < requested),
         size,
         capacity,
         pending: claim.status.as_ref().and_then(|status| status.phase.as_deref())
@@ -202,6 +220,7 @@ pub(super) fn read_volume(
     Some((ordinal, volume))
 }
 
+/// Returns the ordinal and state of a pod, if it is one of the cluster's nodes.
 pub(super) fn read_pod(
     pod: &KubePod,
     cluster: &Cluster,
@@ -211,10 +230,11 @@ pub(super) fn read_pod(
     let ordinal = cluster.names.ordinal(&name)?;
     let mut owners = pod.metadata.owner_references.iter().flatten();
     let controller = owners.find(|owner| owner.controller == Some(true));
-    // One without a controller outlived its StatefulSet, runs on, and is adopted by the next one.
+    // A pod without a controller has outlived its StatefulSet, and the next one adopts it.
     if controller.is_some_and(|owner| Some(owner.uid.as_str()) != stateful_set) {
         return None;
     }
+
     let status = pod.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let mut containers =
@@ -225,7 +245,8 @@ pub(super) fn read_pod(
         .iter()
         .find(|condition| condition.type_ == "Ready" && condition.status == "True");
     let phase = status.and_then(|status| status.phase.as_deref());
-    let read = Pod {
+
+    let observed = Pod {
         stamp: pod.annotations().get(BASE_TEMPLATE).cloned(),
         uid: pod.metadata.uid.clone()?,
         ip: status
@@ -238,8 +259,11 @@ pub(super) fn read_pod(
         terminating: pod.metadata.deletion_timestamp.is_some(),
         deletion_deadline_ms: pod.metadata.deletion_timestamp.as_ref().and_then(unix_ms),
         finalizers: pod.finalizers().to_vec(),
-        rejoin_at: pod.annotations().get(cretoai_crds::REJOIN_AT).and_then(|it| it.parse().ok()),
-        // That of another container keeps no node from voting.
+        rejoin_at: pod
+            .annotations()
+            .get(cretoai_crds::REJOIN_AT)
+            .and_then(|text| text.parse().ok()),
+        // The failure of another container does not keep a running node from voting.
         failure: failure(pod).filter(|_| !running || phase == Some("Failed")),
         created_ms: pod.metadata.creation_timestamp.as_ref().and_then(unix_ms),
         ready_since_ms: ready.and_then(|ready| unix_ms(ready.last_transition_time.as_ref()?)),
@@ -253,34 +277,41 @@ pub(super) fn read_pod(
         }),
         name,
     };
-    Some((ordinal, read))
+    Some((ordinal, observed))
 }
 
-/// `pod`, if it has the nodes' labels but is neither a node nor finished.
+/// Returns `pod` as a foreign pod, if it has the nodes' labels but is neither a node nor finished.
 pub(super) fn read_foreign_pod(pod: &KubePod, cluster: &Cluster) -> Option<ForeignPod> {
-    let (name, names, status) = (pod.name_any(), &cluster.names, pod.status.as_ref());
-    let has = |labels: BTreeMap<String, String>| {
+    let name = pod.name_any();
+    let names = &cluster.names;
+    let status = pod.status.as_ref();
+    let has_labels = |labels: BTreeMap<String, String>| {
         labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
     };
+
     let controller = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
     let is_node = names.ordinal(&name).is_some()
-        && controller.is_none_or(|it| it.kind == "StatefulSet" && it.name == names.cluster);
+        && controller
+            .is_none_or(|owner| owner.kind == "StatefulSet" && owner.name == names.cluster);
     let phase = status.and_then(|status| status.phase.as_deref());
     let is_finished =
         pod.metadata.deletion_timestamp.is_some() || matches!(phase, Some("Succeeded" | "Failed"));
     let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
-    let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
-    (has(names.selector()) && !is_node && !is_finished)
-        .then(|| ForeignPod { name, in_budget: is_ready && has(names.retained_labels()) })
+    let is_ready =
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
+
+    (has_labels(names.selector()) && !is_node && !is_finished)
+        .then(|| ForeignPod { name, in_budget: is_ready && has_labels(names.retained_labels()) })
 }
 
-/// How a container ended, with the reason that its process left for Kubernetes.
-fn ending(ended: &ContainerStateTerminated) -> String {
+/// Describes a container's exit, with the termination message that its process left.
+fn describe_exit(ended: &ContainerStateTerminated) -> String {
     let reason = ended.message.as_deref().map(|reason| format!(": {}", reason.trim_end()));
     format!("exit code {}{}", ended.exit_code, reason.unwrap_or_default())
 }
 
-/// A pod's fault, as Kubernetes tells it: its container waits or ended, or no host takes it.
+/// Describes why a pod does not run: it was terminated, a container waits or has ended, or it
+/// cannot be scheduled.
 pub(super) fn failure(pod: &KubePod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let containers = status.container_statuses.as_deref().unwrap_or_default();
@@ -291,8 +322,9 @@ pub(super) fn failure(pod: &KubePod) -> Option<String> {
                 .reason
                 .as_deref()
                 .filter(|reason| *reason != "ContainerCreating" && *reason != "PodInitializing")?;
-            let before = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
-            let end = before.map(|ended| format!(", {}", ending(ended))).unwrap_or_default();
+            let last_exit = container.last_state.as_ref().and_then(|last| last.terminated.as_ref());
+            let end =
+                last_exit.map(|ended| format!(", {}", describe_exit(ended))).unwrap_or_default();
             let message = waiting
                 .message
                 .as_deref()
@@ -308,10 +340,11 @@ pub(super) fn failure(pod: &KubePod) -> Option<String> {
             format!(
                 "its container terminated ({}, {})",
                 ended.reason.as_deref().unwrap_or("no reason given"),
-                ending(ended)
+                describe_exit(ended)
             )
         })
     });
+
     let conditions = status.conditions.as_deref().unwrap_or_default();
     let unscheduled = || {
         let condition = conditions
@@ -322,11 +355,13 @@ pub(super) fn failure(pod: &KubePod) -> Option<String> {
             condition.message.as_deref().unwrap_or("no reason given")
         ))
     };
+
     // The kubelet ended the whole pod: evicted, for example.
     let ended = || {
         let reason = status.reason.as_deref().filter(|_| status.phase.as_deref() == Some("Failed"));
         let message = status.message.as_deref().unwrap_or("no message given");
         reason.map(|reason| format!("its pod was terminated: {reason}: {message}"))
     };
+
     ended().or(of_container).or_else(unscheduled)
 }

@@ -1,8 +1,9 @@
-//! The programs beside the validators that may not support protocol 4 yet.
+//! Finds the programs besides the validators that may not support protocol version 4 yet. The plan
+//! delays the chain's upgrade to that version until there are none.
 //!
-//! Gateways and the archive's programs verify certificates. Those of 0.8 reject four signatures of
-//! six, so reads and backups would stop for as long as one of them runs. A program therefore counts
-//! as outdated until it has shown otherwise.
+//! Gateways and the archive's programs verify the validators' certificates. Under protocol 4, four
+//! signatures of six suffice. Older programs reject that, so reads and backups would stop for as
+//! long as one of them runs. A program therefore counts as outdated until it has shown otherwise.
 
 use super::labelled;
 use crate::{
@@ -18,7 +19,7 @@ use futures::future::join_all;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client, ResourceExt};
 
-/// Names the outdated programs. It asks none unless an owner waits for protocol 4.
+/// Returns the names of the outdated pods. It makes no request unless an upgrade is pending.
 pub(super) async fn outdated(
     client: &Client,
     connector: &dyn Connector,
@@ -29,6 +30,7 @@ pub(super) async fn outdated(
     if !is_requested(view) {
         return Ok(Vec::new());
     }
+
     let names = &view.cluster.names;
     let api: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let mut gateways =
@@ -37,17 +39,19 @@ pub(super) async fn outdated(
     // The pods of the CronJob share the labels, but only request a backup.
     for (pods, container) in [(&mut gateways, "api"), (&mut backups, CONTAINER)] {
         pods.retain(|pod| image(pod, container).is_some());
-        // A pod on a lost Node never goes, and one that has ended verifies nothing more.
+        // A pod on a lost Node never disappears, and one that has ended verifies nothing more.
         pods.retain(|pod| !is_overdue(pod, now) && !has_ended(pod));
     }
 
     let supports = join_all(gateways.iter().map(|pod| gateway_supports(connector, pod))).await;
     let old_gateways = gateways.iter().zip(supports).filter(|(_, supports)| !supports);
+
     // The validators report their own version, and the archive's programs come from their image.
     let runs_other_image = |pod: &&Pod| {
         let own = image(pod, CONTAINER);
         !validators.iter().any(|validator| image(validator, NODE_CONTAINER) == own)
     };
+
     let pods = old_gateways.map(|(pod, _)| pod).chain(backups.iter().filter(runs_other_image));
     let mut outdated = Vec::from_iter(pods.map(ResourceExt::name_any));
     if view.cluster.spec.api.is_some() && gateways.is_empty() {
@@ -56,12 +60,13 @@ pub(super) async fn outdated(
     Ok(outdated)
 }
 
-/// Whether this owner or another one asks for protocol 4, and the chain does not run it yet.
+/// Returns true if this or another owner of the chain requests protocol 4, and the chain does not
+/// run it yet.
 fn is_requested(view: &ClusterView) -> bool {
-    let mut changes = view.ceremony.orders.values().map(|order| &order.reconfig.change);
-    let is_ordered = changes
+    let mut changes = view.ceremony.orders.values().map(|signed| &signed.reconfig.change);
+    let is_proposed = changes
         .any(|change| matches!(change, Change::Upgrade { protocol } if *protocol >= PROTOCOL_4));
-    (is_ordered || view.cluster.protocol >= Some(PROTOCOL_4)) && view.protocol() < Some(PROTOCOL_4)
+    (is_proposed || view.cluster.protocol >= Some(PROTOCOL_4)) && view.protocol() < Some(PROTOCOL_4)
 }
 
 fn has_ended(pod: &Pod) -> bool {
@@ -70,12 +75,15 @@ fn has_ended(pod: &Pod) -> bool {
 }
 
 fn image<'a>(pod: &'a Pod, container: &str) -> Option<&'a str> {
-    pod.spec.as_ref()?.containers.iter().find(|it| it.name == container)?.image.as_deref()
+    let containers = &pod.spec.as_ref()?.containers;
+    containers.iter().find(|candidate| candidate.name == container)?.image.as_deref()
 }
 
-/// Whether a gateway reports that it supports protocol 4. One that does not respond is waited for.
+/// Returns true if a gateway reports that it supports protocol 4. One that does not respond counts
+/// as outdated.
 async fn gateway_supports(connector: &dyn Connector, pod: &Pod) -> bool {
     let Some(ip) = running_ip(pod) else { return false };
     let Ok(Some(report)) = connector.pod_status(ip, CONFIG_PATH).await else { return false };
-    serde_json::from_value(report).is_ok_and(|it: LoadedConfig| it.protocol >= Some(PROTOCOL_4))
+    serde_json::from_value(report)
+        .is_ok_and(|config: LoadedConfig| config.protocol >= Some(PROTOCOL_4))
 }

@@ -1,4 +1,5 @@
-//! Reads the Job of a restore, and asks the nodes what they have received.
+//! The observe stage of a restore, in which a Job writes a backup into the nodes' volumes before
+//! the chain is bootstrapped.
 
 use super::{Observation, jobs};
 use crate::{
@@ -11,23 +12,33 @@ use futures::future::join_all;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 
-/// A restore starts only once all nodes are attested.
+/// Reads the restore's Job and key, and asks each node what it has received.
+///
+/// Only attested nodes, whose key and pod are verified, are asked. A restore starts once all are.
 pub(crate) async fn observe(
     client: &Client,
     connector: &dyn Connector,
-    seen: &Observation,
+    observation: &Observation,
     now: Timestamp,
 ) -> kube::Result<RestoreSnapshot> {
-    let nodes = Vec::from_iter(seen.view.reports.iter().filter_map(|(ordinal, report)| {
+    let nodes = Vec::from_iter(observation.view.reports.iter().filter_map(|(ordinal, report)| {
         let Report::Attested(attested) = report else { return None };
-        let (pod, key) = (seen.view.pods.get(ordinal)?, attested.key.fingerprint());
+        let pod = observation.view.pods.get(ordinal)?;
+        let key = attested.key.fingerprint();
         let address = control_address(pod.ip?);
         Some((Source { pod: pod.name.clone(), address, key: key.to_string() }, key))
     }));
+
     let requests = Vec::from_iter(nodes.iter().map(|(node, key)| async {
-        connector.archive(seen.control.clone()?, node.address, Some(*key)).restored().await.ok()
+        connector
+            .archive(observation.control.clone()?, node.address, Some(*key))
+            .restored()
+            .await
+            .ok()
     }));
-    let (names, responses) = (&seen.view.cluster.names, join_all(requests).await);
+    let responses = join_all(requests).await;
+
+    let names = &observation.view.cluster.names;
     let name = restore_name(&names.cluster);
     let job = jobs::get(client, &names.namespace, &name, now).await?;
     let key = Api::namespaced(client.clone(), &names.namespace).get_opt(&name).await?;

@@ -1,4 +1,7 @@
-//! Reads the safeguards that an earlier CretoCluster has left on the genesis.
+//! Reads the safeguards of a retained chain, before a new CretoCluster adopts it.
+//!
+//! Safeguards are the settings that protect a ledger. They are recorded in an annotation on the
+//! ConfigMap of the genesis (the document that starts the chain), so they outlive the CretoCluster.
 
 use crate::names::{Names, SAFEGUARDS};
 use cretoai_crds::{CretoCluster, safeguards::Safeguards};
@@ -21,9 +24,9 @@ pub async fn retained_safeguards(
 
     // The garbage collector deletes a genesis that an earlier resource still owns.
     let mut owners = genesis.owner_references().iter();
-    let is_going = genesis.metadata.deletion_timestamp.is_some()
+    let is_terminating = genesis.metadata.deletion_timestamp.is_some()
         || owners.any(|owner| Some(&owner.uid) != resource.metadata.uid.as_ref());
-    if is_going {
+    if is_terminating {
         return Ok(None);
     }
 

@@ -1,4 +1,5 @@
-//! The zones of the validators' hosts, and whether the Kubernetes cluster has several.
+//! Reads the availability zones of the validators' Nodes, and whether the Kubernetes cluster has
+//! several. From this part of the observe stage, the plan decides how to spread the pods.
 
 use crate::{cluster::view::ClusterView, names::ZONE};
 use futures::future::try_join_all;
@@ -9,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Reads the zones into the view. Without the permission to read Nodes, they stay unknown.
 pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let nodes: &Api<Node> = &Api::all(client.clone());
+    // Older versions of Kubernetes do not copy the zone label from the Node to the pod.
     let unknown = view.pods.values_mut().filter(|pod| pod.zone.is_none());
     let reads = unknown.map(|pod| async move {
         let Some(host) = &pod.host else { return Ok(()) };
@@ -19,10 +21,12 @@ pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(
         Ok::<_, kube::Error>(())
     });
     try_join_all(reads.collect::<Vec<_>>()).await?;
+
     let has_zone = view.pods.values().any(|pod| pod.zone.is_some());
     if view.cluster.spec.zones.is_some() && !has_zone {
         view.lacks_zones = lacks_zones(nodes).await?;
     }
+
     if view.is_sized_for_zones() {
         let scheduled = view.pods.values().filter(|pod| pod.host.is_some());
         let used: BTreeSet<_> = scheduled.map(|pod| &pod.zone).collect();
@@ -42,13 +46,14 @@ async fn lacks_zones(nodes: &Api<Node>) -> Result<bool, kube::Error> {
     }
 }
 
-/// Whether the Nodes that have the labels of `pool` are in several zones.
+/// Returns true if the Nodes that have the labels of `pool` are in several zones.
 async fn has_several_zones(
     nodes: &Api<Node>,
     pool: &BTreeMap<String, String>,
 ) -> Result<bool, kube::Error> {
     let terms = pool.iter().map(|(key, value)| format!("{key}={value}")).chain([ZONE.to_owned()]);
     let selector = Vec::from_iter(terms).join(",");
+
     let Some(first) = any_zone(nodes, &selector).await? else { return Ok(false) };
     Ok(any_zone(nodes, &format!("{selector},{ZONE}!={first}")).await?.is_some())
 }
@@ -68,6 +73,7 @@ async fn any_zone(nodes: &Api<Node>, selector: &str) -> Result<Option<String>, k
             }
             page => page?,
         };
+
         let zone = page.items.iter().find_map(|node| node.labels().get(ZONE).cloned());
         // A page may be empty although a later one has a match.
         parameters.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
