@@ -1,4 +1,4 @@
-//! Requests to the API server that both controllers make.
+//! Requests to the API server that both the CretoCluster and the CretoBackup controller make.
 
 use crate::{
     job::ObservedJob,
@@ -14,7 +14,7 @@ use kube::{
 };
 use serde_json::Value;
 
-/// Creates an object in its namespace. Says whether it was not there yet.
+/// Creates an object in its namespace. Returns false if it already exists.
 pub(crate) async fn create<K>(client: &Client, object: &K) -> Result<bool, kube::Error>
 where
     K: Resource<Scope = kube::core::NamespaceResourceScope>
@@ -27,6 +27,7 @@ where
     let namespace = object.meta().namespace.clone().unwrap_or_default();
     let api: Api<K> = Api::namespaced(client.clone(), &namespace);
     let parameters = PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
+
     match api.create(&parameters, object).await {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(false),
@@ -44,13 +45,13 @@ pub(crate) async fn delete_job(client: &Client, namespace: &str, job: &Job) -> k
         .map(drop)
 }
 
-/// The pods of all workloads of a cluster.
+/// Lists the pods of all workloads of a cluster.
 pub(crate) async fn list_pods(client: &Client, names: &Names) -> kube::Result<Vec<Pod>> {
     let selector = ListParams::default().labels(&format!("{CLUSTER}={}", names.cluster));
     Ok(Api::namespaced(client.clone(), &names.namespace).list(&selector).await?.items)
 }
 
-/// The CretoBackups of a cluster that can be read.
+/// Lists the CretoBackups of a cluster, and skips those that cannot be parsed.
 pub(crate) async fn list_backups(
     client: &Client,
     names: &Names,
@@ -58,11 +59,12 @@ pub(crate) async fn list_backups(
     let backups: Api<DeserializeGuard<CretoBackup>> =
         Api::namespaced(client.clone(), &names.namespace);
     let listed = backups.list(&ListParams::default()).await?.items.into_iter();
+
     let readable = listed.filter_map(|backup| backup.0.ok());
     Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
 }
 
-/// Applies a merge patch to an object.
+/// Applies a merge patch to an object. A missing object is not an error.
 pub(crate) async fn patch(
     client: &Client,
     namespace: &str,
@@ -72,13 +74,16 @@ pub(crate) async fn patch(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
     let parameters = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
+
     match api.patch_metadata(&key.name, &parameters, &Patch::Merge(patch)).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         result => result.map(drop),
     }
 }
 
-/// Applies the patch of [`ObservedJob::stop_sidecars`]. The result does not depend on it.
+/// Suspends a Job that only its sidecars keep active; see [`ObservedJob::stop_sidecars`].
+///
+/// A failure is only logged, because the Job's result does not depend on the patch.
 pub(crate) async fn stop_sidecars(client: &Client, namespace: &str, job: &ObservedJob) {
     let key = Key { kind: Kind::Job, name: job.job.name_any() };
     if let Some(stop) = job.stop_sidecars()

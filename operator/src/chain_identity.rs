@@ -1,25 +1,30 @@
 //! The identity of a cluster's chain, and the errors that only a person can resolve.
 //!
-//! [`crate::cluster::identity`] decides these values, and the builders in [`crate::resources`] read
-//! them.
+//! A chain is defined by its genesis, the signed list of its first validators. The admin key signs
+//! the genesis and each later change of the validators, which starts a new epoch. The control key
+//! authenticates the operator to the nodes.
+//!
+//! In each reconcile, [`crate::cluster::identity`] derives these values from what was observed, and
+//! the builders in [`crate::resources`] read them.
 
 use cretoai_types::{Hash, SignedGenesis};
 use std::sync::Arc;
 
-/// Which chain the pods belong to.
+/// The chain that a cluster's pods belong to, and the state of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainIdentity {
-    /// UID of the CretoCluster that the chain was, or will be, born under.
+    /// The UID of the CretoCluster under which the chain was, or will be, bootstrapped.
     pub cluster_uid: String,
-    /// Fingerprint of the control key, once it is made. It goes with its CretoCluster, and is made
-    /// anew for the next one.
+    /// The fingerprint of the control key, once that exists. The key is deleted with its
+    /// CretoCluster, and the next one gets a new key.
     pub control: Option<Hash>,
-    /// The genesis, once the chain is born.
+    /// The genesis, once the chain is bootstrapped.
     pub genesis: Option<Arc<SignedGenesis>>,
-    /// The admin key is gone or exchanged: the chain runs on, but nobody can change its members.
+    /// Set if the admin key is missing or was swapped. The chain keeps running, but nobody can
+    /// change its members.
     pub admin_key_lost: Option<TerminalError>,
-    /// No node has proven the newest epoch to this operator yet. That epoch may have other admins
-    /// than the newest one that the operator knows.
+    /// True if no node has proven the newest epoch to this operator yet. That epoch may have other
+    /// admins than the newest one that the operator knows.
     pub admins_unproven: bool,
     /// The admin key that is to replace the chain's present one, until the chain knows it.
     pub next_admin: Option<Hash>,
@@ -28,25 +33,24 @@ pub struct ChainIdentity {
 /// A problem that no retry fixes, so that a person has to act.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TerminalError {
-    /// For programs.
+    /// The machine-readable cause.
     pub reason: TerminalReason,
-    /// For people: what is missing or left over, by name, and what to do.
+    /// The message for the user, which names what is missing or left over, and what to do.
     pub message: String,
 }
 
-/// Why a person has to decide.
+/// The cause of a [`TerminalError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TerminalReason {
-    /// The spec is not one that makes a chain.
+    /// The spec is invalid.
     InvalidSpec,
-    /// An object of ours would have the name of somebody else's.
+    /// A foreign object has the name of one that the operator has to create.
     NameTaken,
-    /// Parts of an earlier chain are there, but not all.
+    /// Some objects of an earlier chain exist, but not all.
     PartsMissing,
-    /// Parts of an earlier CretoCluster are there that make no chain, or not the one that is asked
-    /// for.
+    /// An earlier CretoCluster left objects that form no chain, or not the requested one.
     LeftOver,
-    /// The chain was born, but its genesis is gone.
+    /// The chain was bootstrapped, but its genesis is gone.
     GenesisMissing,
     /// The genesis does not verify.
     GenesisInvalid,
@@ -54,14 +58,14 @@ pub enum TerminalReason {
     AdminKeyMissing,
     /// The admin key is not the one that the chain knows.
     AdminKeyWrong,
-    /// The Secret of the control key holds none.
+    /// The Secret of the control key holds no valid key.
     ControlKeyInvalid,
-    /// Volumes of a chain that is not ours.
+    /// The volumes hold another chain.
     VolumesHoldChain,
 }
 
 impl TerminalReason {
-    /// As a condition's reason.
+    /// Returns the `reason` of the status condition.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -78,7 +82,7 @@ impl TerminalReason {
         }
     }
 
-    /// Whether it is about the keys, so that the condition KeysValid is false.
+    /// Returns true if the error makes the condition KeysValid false.
     #[must_use]
     pub const fn concerns_keys(self) -> bool {
         matches!(

@@ -1,4 +1,5 @@
-//! The wall clock, and times in Unix milliseconds, as nodes and the disruption budget count them.
+//! The wall clock, and conversions to Unix milliseconds, the unit of the nodes and of the
+//! disruption budget.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use std::{fmt, sync::Arc};
@@ -14,36 +15,36 @@ impl fmt::Debug for Clock {
 }
 
 impl Clock {
-    /// A clock that asks `now`.
+    /// Creates a clock that calls `now` for the time.
     pub fn new(now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
         Self(Arc::new(now))
     }
 
-    /// The clock of this machine.
+    /// Returns the system clock.
     #[must_use]
     pub fn system() -> Self {
         Self::new(Timestamp::now)
     }
 
-    /// The current time.
+    /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         (self.0)()
     }
 
-    /// The current time in Unix milliseconds.
+    /// Returns the current time in Unix milliseconds.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         to_ms(self.now())
     }
 }
 
-/// A time, or 0 if that is before 1970.
+/// Converts `time` to Unix milliseconds. Returns 0 for a time before 1970.
 pub(crate) fn to_ms(time: Timestamp) -> u64 {
     u64::try_from(time.as_millisecond()).unwrap_or_default()
 }
 
-/// A time of Kubernetes, or nothing if that is before 1970.
+/// Converts a Kubernetes time to Unix milliseconds. Returns `None` for a time before 1970.
 #[must_use]
 pub fn unix_ms(time: &Time) -> Option<u64> {
     u64::try_from(time.0.as_millisecond()).ok()

@@ -1,13 +1,15 @@
-//! Differences between two forms of an object, named field by field.
+//! Compares two versions of a Kubernetes object, and describes the first field that differs.
 //!
-//! [`difference`] asks whether everything that we want is there: the API server adds defaults, and
-//! others may add labels. [`change`] compares exactly, so that the Event about a repaired edit says
-//! what was edited, also if it was an addition.
+//! [`difference`] checks only that every desired field is present, because the API server adds
+//! defaults and others may add labels. [`change`] compares exactly, so that the Event about a
+//! reverted edit can name the edit even if it was an addition.
 
 use crate::quantity;
 use serde_json::Value;
 
-/// The first field of `live` that is not as `desired`, as a sentence, or nothing if all is well.
+/// Describes the first field of `desired` that `live` lacks or has with another value.
+///
+/// Extra fields of `live` are ignored, and quantities are compared by value.
 #[must_use]
 pub fn difference(desired: &Value, live: &Value) -> Option<String> {
     compare("", desired, live)
@@ -46,14 +48,13 @@ fn compare(path: &str, desired: &Value, live: &Value) -> Option<String> {
     }
 }
 
-/// The first difference between `before` and `after`, as a sentence about what `before` was: a
-/// field that was changed, removed or added.
+/// Describes the first field of `before` that is changed, missing or extra, compared with `after`.
 #[must_use]
 pub fn change(before: &Value, after: &Value) -> Option<String> {
     difference(after, before).or_else(|| added("", before, after))
 }
 
-/// The first field that is in `before` only.
+/// Describes the first field that exists only in `before`.
 fn added(path: &str, before: &Value, after: &Value) -> Option<String> {
     match (before, after) {
         (Value::Object(before), Value::Object(after)) => before.iter().find_map(|(key, value)| {
@@ -73,6 +74,7 @@ fn added(path: &str, before: &Value, after: &Value) -> Option<String> {
     }
 }
 
+/// Formats `value` with at most 80 characters.
 fn shorten(value: &Value) -> String {
     let text = value.to_string();
     if text.chars().count() > 80 {

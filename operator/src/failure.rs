@@ -5,21 +5,23 @@
 
 use cretoai_crds::conditions::{Rejection, RejectionReason};
 
-/// Introduces a rejection in a message. Plugins up to 0.5 search for these words.
+/// The prefix of a rejection in a message. Plugins up to 0.5 search for these words.
 const REFUSES: &str = "the API server refuses";
 
-/// Why something was not read, written or started.
+/// A failure to read, write or start something.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    /// The message.
+    /// The message for the user.
     pub message: String,
     /// The cause, if the API server would reject the same request again.
     pub reason: Option<RejectionReason>,
 }
 
 impl Failure {
-    /// The failure of a request. The `Display` of `error` would include a dump of the response.
+    /// Converts the error of a request to the API server.
+    ///
+    /// It avoids the `Display` of an API error, which includes a dump of the response.
     pub(crate) fn of_request(error: &kube::Error) -> Self {
         match error {
             kube::Error::Api(status) if matches!(status.code, 400 | 403 | 422) => Self {
@@ -31,28 +33,32 @@ impl Failure {
         }
     }
 
-    /// A controller's failure to create `what`. A FailedCreate Event or a ReplicaFailure condition
-    /// has only the text `why`, which may also be of a webhook that timed out.
-    pub(crate) fn of_creation(what: &str, why: &str) -> Self {
-        let is_rejected = ["forbidden", "invalid", "denied"].iter().any(|word| why.contains(word))
-            && !why.contains("failed calling webhook");
+    /// Describes a Kubernetes controller's failure to create `object`.
+    ///
+    /// A FailedCreate Event or a ReplicaFailure condition has no status code, so its text, `cause`,
+    /// decides whether this is a rejection. A webhook that timed out is none.
+    pub(crate) fn of_creation(object: &str, cause: &str) -> Self {
+        let is_rejected =
+            ["forbidden", "invalid", "denied"].iter().any(|word| cause.contains(word))
+                && !cause.contains("failed calling webhook");
+
         let prefix = if is_rejected { REFUSES } else { "Kubernetes cannot yet create" };
-        let reason = is_rejected.then(|| RejectionReason::classify(why));
-        Self { message: format!("{prefix} {what}: {why}"), reason }
+        let reason = is_rejected.then(|| RejectionReason::classify(cause));
+        Self { message: format!("{prefix} {object}: {cause}"), reason }
     }
 
-    /// The whole message of `error`, with the cause of the failure that it wraps.
+    /// Converts an error chain, and keeps the reason of the [`Failure`] that it wraps, if any.
     pub(crate) fn of_error(error: &anyhow::Error) -> Self {
         let reason = error.downcast_ref::<Self>().and_then(|failure| failure.reason);
         Self { message: format!("{error:#}"), reason }
     }
 
-    /// Puts what was attempted before the message.
+    /// Prefixes the message with what was attempted.
     pub(crate) fn context(self, what: impl std::fmt::Display) -> Self {
         Self { message: format!("{what}: {}", self.message), ..self }
     }
 
-    /// This failure, if it is a rejection.
+    /// Returns this failure as a [`Rejection`], if it is one.
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         Some(Rejection { reason: self.reason?, message: self.message.clone() })
     }

@@ -1,5 +1,8 @@
-//! An upgrade of the operator alone restarts no pod: the objects of one spec are the same in each
-//! version. The files in `golden/` change only with a change of an object that is meant.
+//! Golden tests of the rendered objects.
+//!
+//! An upgrade of the operator alone must restart no pod, so every version has to render the same
+//! objects from the same spec. The files in `golden/` change only when an object is changed on
+//! purpose.
 #![allow(clippy::unwrap_used)]
 
 mod deletion;
@@ -12,7 +15,7 @@ use crate::{
 use cretoai_types::Hash;
 use serde_json::{Value, json};
 
-/// Every field of the spec that an object depends on.
+/// Returns a spec that sets every field on which an object depends.
 pub(crate) fn full() -> Value {
     json!({
         "replicas": 4,
@@ -49,6 +52,7 @@ pub(crate) fn full() -> Value {
     })
 }
 
+/// Returns a minimal spec with scheduled backups.
 pub(crate) fn plain() -> Value {
     let s3 = json!({ "bucket": "chains", "credentialsSecret": "bucket" });
     json!({
@@ -57,7 +61,7 @@ pub(crate) fn plain() -> Value {
     })
 }
 
-/// A gateway with all that it can have.
+/// Returns a `spec.api` with the gateway's optional features.
 pub(crate) fn api() -> Value {
     json!({
         "requestsPerSecond": 9,
@@ -71,13 +75,15 @@ pub(crate) fn api() -> Value {
     })
 }
 
-/// The objects of backups, and the Jobs of one.
-fn of_backups(spec: Value) -> Vec<Value> {
-    let (cluster, settings) = (cluster(spec), settings());
+/// Renders the objects of the backup schedule, and the Secret and Jobs of one backup and restore.
+fn backup_objects(spec: Value) -> Vec<Value> {
+    let cluster = cluster(spec);
+    let settings = settings();
     let backup = cluster.spec.backup.as_ref().unwrap();
     let builder = builder(&cluster, &settings);
     let source =
         Source { pod: "prod-2".into(), address: "10.0.0.2:9000".parse().unwrap(), key: "a".into() };
+
     let scheduled = schedule::objects(&cluster, &settings, "node:1");
     let jobs = [
         json!(builder.key("b-upload-0", &[7; 32])),
@@ -88,8 +94,8 @@ fn of_backups(spec: Value) -> Vec<Value> {
     scheduled.into_iter().filter_map(|desired| desired.object).chain(jobs).collect()
 }
 
-/// An object without the chain ID, which differs in each run because signatures are
-/// randomised, and without the digests that cover it.
+/// Removes the chain ID from `object`, and the digests that cover it. The ID differs in each run,
+/// because signatures are randomised.
 fn stable(object: &Value, chain_id: &str) -> Value {
     let mut text = object.to_string();
     if text.contains(chain_id) {
@@ -109,9 +115,13 @@ fn every_version_makes_the_same_objects() {
     let mut world = World::new(spec);
     world.settle(60);
     let chain_id = world.genesis.as_ref().unwrap().0.genesis.chain_id().to_string();
+
     for (spec, list) in [
-        ("plain", objects(plain()).into_values().chain(of_backups(plain())).collect::<Vec<_>>()),
-        ("full", objects(full()).into_values().chain(of_backups(full())).collect()),
+        (
+            "plain",
+            objects(plain()).into_values().chain(backup_objects(plain())).collect::<Vec<_>>(),
+        ),
+        ("full", objects(full()).into_values().chain(backup_objects(full())).collect()),
         ("gateway", world.live.into_values().collect()),
     ] {
         let path = format!("src/golden/{spec}.yaml");
@@ -120,13 +130,14 @@ fn every_version_makes_the_same_objects() {
             let documents = objects.iter().map(|object| serde_saphyr::to_string(object).unwrap());
             std::fs::write(&path, Vec::from_iter(documents).join("---\n")).unwrap();
         }
+
         let golden = std::fs::read_to_string(&path).unwrap();
         let golden: Vec<Value> = serde_saphyr::from_multiple(&golden).unwrap();
         assert!(objects == golden, "{path} differs; CRETO_WRITE=1 rewrites it for `git diff`");
     }
 }
 
-/// A cluster with the features of 0.4, whose nodes run that release.
+/// Returns a spec with the features of 0.4, whose nodes run that release.
 fn of_release_0_4() -> Value {
     let mut spec = full();
     spec["image"] = json!("registry.example/node:0.4.0");
@@ -142,10 +153,12 @@ fn of_release_0_4() -> Value {
 #[test]
 fn pod_templates_of_nodes_are_those_of_release_0_4() {
     let hashes = [plain(), full(), of_release_0_4()].map(|spec| {
-        let set = objects(spec).into_values().find(|it| it["kind"] == "StatefulSet").unwrap();
+        let set =
+            objects(spec).into_values().find(|object| object["kind"] == "StatefulSet").unwrap();
         let template = &set["spec"]["template"];
         assert!(template.is_object());
         format!("{:.16}", Hash::of_bytes(template.to_string().as_bytes()).to_string())
     });
+
     assert_eq!(hashes, ["e87bc5e23d7a51c4", "709ae0e261e603f2", "9ad80e9c0e5d4adc"]);
 }

@@ -1,8 +1,8 @@
-//! Whether the operator does its work, for the probes and for alerts.
+//! The state behind the operator's liveness and readiness probes.
 //!
-//! The rule that it keeps: `/health` is false when a leader ends no pass although there are
-//! CretoClusters, because a restart helps then; `/ready` is false also while a watch fails, which a
-//! person should see and which a restart does not repair.
+//! `/health` fails if the leader finishes no reconcile although CretoClusters exist, because a
+//! restart helps then. `/ready` fails while a watch fails, which a person should see and which a
+//! restart does not repair.
 
 use crate::metrics::Metrics;
 use k8s_openapi::jiff::Timestamp;
@@ -11,19 +11,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A leader that has CretoClusters ends a pass at least this often: it looks at each of them
-/// every minute or more often, and no pass takes longer than [`crate::cluster::context::RECONCILE_TIMEOUT`].
+/// The longest time for which a healthy leader with CretoClusters finishes no reconcile.
+///
+/// Each cluster is requeued at least once a minute, and no reconcile takes longer than
+/// [`crate::cluster::context::RECONCILE_TIMEOUT`].
 pub const LONGEST_SILENCE: Duration = Duration::from_secs(300);
-/// A watch that fails is tried again within half a minute, so that an older error is history.
-const WATCH_MEMORY: Duration = Duration::from_secs(60);
+/// How long a watch error fails the readiness probe. A failed watch is retried within half a
+/// minute, so an older error means that it has recovered.
+const WATCH_ERROR_TTL: Duration = Duration::from_secs(60);
 
-/// Why the operator does not do its work.
+/// The reason why a probe fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HealthError {
-    /// The API server did not answer yet, or knows no CretoClusters.
+    /// The API server has not responded yet, or lacks the CretoCluster CRD.
     #[error("waiting for the API server and the CretoCluster definition")]
     NotStarted,
-    /// A leader ends no pass.
+    /// The leader has finished no reconcile for too long.
     #[error(
         "{clusters} CretoClusters exist, but no reconcile has finished for {seconds} s; {}",
         .watch.as_deref().unwrap_or("no watch failed")
@@ -31,7 +34,7 @@ pub enum HealthError {
     NoReconcile {
         /// The number of CretoClusters.
         clusters: usize,
-        /// The time since the last pass ended.
+        /// The time since the last reconcile ended.
         seconds: u64,
         /// The newest error of a watch.
         watch: Option<String>,
@@ -41,14 +44,14 @@ pub enum HealthError {
     Watch(String),
 }
 
-/// How a pass ended.
+/// How a reconcile ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReconcileOutcome {
-    /// All that was to do was done.
+    /// All steps succeeded.
     Ok,
     /// Some steps failed.
     Incomplete,
-    /// The pass failed as a whole.
+    /// The reconcile failed as a whole.
     Error,
 }
 
@@ -64,19 +67,19 @@ impl ReconcileOutcome {
 
 #[derive(Debug)]
 struct State {
-    /// Whether the API server answered and knows CretoClusters.
+    /// Whether the API server has responded and has the CretoCluster CRD.
     started: bool,
     /// When this process began to lead, if it leads.
     leads_since: Option<Instant>,
-    /// How many CretoClusters there are, as the API server says.
+    /// The number of CretoClusters in the API server.
     clusters: usize,
-    /// When a pass ended last, well or badly.
-    last_pass: Option<Instant>,
+    /// When the last reconcile ended, with any outcome.
+    last_reconcile: Option<Instant>,
     /// The newest error of a watch.
     watch_error: Option<(Instant, String)>,
 }
 
-/// The state that the probes ask for. Clones share it.
+/// The state that the probes read. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Health {
     state: Arc<Mutex<State>>,
@@ -84,14 +87,14 @@ pub struct Health {
 }
 
 impl Health {
-    /// The state of a process that has not started yet.
+    /// Creates the state of a process that has not started yet.
     #[must_use]
     pub fn new(metrics: Metrics) -> Self {
         let state = State {
             started: false,
             leads_since: None,
             clusters: 0,
-            last_pass: None,
+            last_reconcile: None,
             watch_error: None,
         };
         Self { state: Arc::new(Mutex::new(state)), metrics }
@@ -101,52 +104,54 @@ impl Health {
         change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The API server answered.
+    /// Records that the API server has responded and has the CRD.
     pub fn started(&self) {
         self.change(|state| state.started = true);
     }
 
-    /// This process leads from now on, or no more.
+    /// Records that this process has become the leader, or has ceased to be.
     pub fn leads(&self, leads: bool) {
         self.metrics.leader.set(i64::from(leads));
         self.change(|state| state.leads_since = leads.then(Instant::now));
     }
 
-    /// The API server has `count` CretoClusters.
+    /// Records the number of CretoClusters in the API server.
     pub fn clusters(&self, count: usize) {
         self.metrics.clusters.set(i64::try_from(count).unwrap_or(i64::MAX));
         self.change(|state| state.clusters = count);
     }
 
-    /// A pass ended at `now`.
-    pub fn reconcile_ended(&self, end: ReconcileOutcome, now: Timestamp) {
-        self.metrics.passes.with_label_values(&[end.as_str()]).inc();
-        if end == ReconcileOutcome::Ok {
+    /// Records that a reconcile ended at `now`.
+    pub fn reconcile_ended(&self, outcome: ReconcileOutcome, now: Timestamp) {
+        self.metrics.passes.with_label_values(&[outcome.as_str()]).inc();
+        if outcome == ReconcileOutcome::Ok {
             self.metrics.last_success.set(now.as_second());
         }
-        self.change(|state| state.last_pass = Some(Instant::now()));
+        self.change(|state| state.last_reconcile = Some(Instant::now()));
     }
 
-    /// A watch failed.
+    /// Records the error of a watch.
     pub fn watch_failed(&self, error: String) {
         self.metrics.watch_errors.inc();
         self.change(|state| state.watch_error = Some((Instant::now(), error)));
     }
 
-    /// Whether the process should go on.
+    /// Evaluates the liveness probe. A standby and a leader without clusters always pass it.
     ///
     /// # Errors
-    /// The reason for a restart.
+    /// If the leader has finished no reconcile for [`LONGEST_SILENCE`].
     pub fn healthy(&self, now: Instant) -> Result<(), HealthError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(leads_since) = state.leads_since.filter(|_| state.clusters > 0) else {
             return Ok(());
         };
-        let last = state.last_pass.map_or(leads_since, |pass| pass.max(leads_since));
+
+        let last = state.last_reconcile.map_or(leads_since, |ended| ended.max(leads_since));
         let silence = now.saturating_duration_since(last);
         if silence < LONGEST_SILENCE {
             return Ok(());
         }
+
         Err(HealthError::NoReconcile {
             clusters: state.clusters,
             seconds: silence.as_secs(),
@@ -154,17 +159,18 @@ impl Health {
         })
     }
 
-    /// Whether everything that the operator needs is there.
+    /// Evaluates the readiness probe.
     ///
     /// # Errors
-    /// The missing part.
+    /// If the operator has not started yet, or a watch has failed recently.
     pub fn ready(&self, now: Instant) -> Result<(), HealthError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !state.started {
             return Err(HealthError::NotStarted);
         }
+
         match &state.watch_error {
-            Some((when, error)) if now.saturating_duration_since(*when) < WATCH_MEMORY => {
+            Some((when, error)) if now.saturating_duration_since(*when) < WATCH_ERROR_TTL => {
                 Err(HealthError::Watch(error.clone()))
             }
             _ => Ok(()),
@@ -194,9 +200,10 @@ mod tests {
         let health = leader(3);
         assert_eq!(health.healthy(Instant::now()), Ok(()));
         health.watch_failed("invalid value: integer `3000000000`".into());
-        let said = health.healthy(later()).unwrap_err().to_string();
-        assert!(said.contains("3 CretoClusters") && said.contains("3000000000"), "{said}");
-        // A pass that ends badly is an end: a restart repairs no API server.
+        let message = health.healthy(later()).unwrap_err().to_string();
+        assert!(message.contains("3 CretoClusters") && message.contains("3000000000"), "{message}");
+
+        // A failed reconcile counts too, because a restart does not repair the API server.
         health.reconcile_ended(ReconcileOutcome::Error, Timestamp::UNIX_EPOCH);
         assert_eq!(health.healthy(Instant::now()), Ok(()));
         assert!(health.healthy(later()).is_err());
@@ -224,11 +231,12 @@ mod tests {
         assert_eq!(health.ready(Instant::now()), Err(HealthError::NotStarted));
         health.started();
         assert_eq!(health.ready(Instant::now()), Ok(()));
+
         health.watch_failed("pods is forbidden".into());
         assert_eq!(
             health.ready(Instant::now()),
             Err(HealthError::Watch("pods is forbidden".into()))
         );
-        assert_eq!(health.ready(Instant::now() + WATCH_MEMORY), Ok(()), "it came back");
+        assert_eq!(health.ready(Instant::now() + WATCH_ERROR_TTL), Ok(()), "it came back");
     }
 }

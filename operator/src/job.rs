@@ -1,7 +1,7 @@
-//! The state of a Job, derived from the Job and its pods.
+//! Derives the state of a backup, restore or search Job from the Job and its pods.
 //!
-//! Work ends when its container does. An injected sidecar keeps such a pod running for ever, so the
-//! operator records the result on the Job and suspends it, which deletes the pod.
+//! The work ends when its container exits. An injected sidecar would keep the pod running for ever,
+//! so the operator then records the result on the Job and suspends it, which deletes the pod.
 
 use crate::failure::Failure;
 use k8s_openapi::{
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 /// The container that does the work. Webhooks may add others, such as a service mesh's.
 pub(crate) const CONTAINER: &str = "backup";
-/// The same in the pods of the CronJob.
+/// The container that does the work in the pods of the backup CronJob.
 pub(crate) const REQUEST_CONTAINER: &str = "request";
 /// Annotation on a Job: the hash of all that its pod derives from the spec.
 pub(crate) const REVISION: &str = "cretoai.io/revision";
@@ -54,7 +54,9 @@ pub(crate) struct ObservedJob {
 }
 
 impl ObservedJob {
-    /// Selects the pods of `job` among `pods`. Those of a deleted Job may have the same label.
+    /// Derives the state of `job` from its pods among `pods`.
+    ///
+    /// The owner's UID is compared too, because the pods of a deleted Job may have the same label.
     pub(crate) fn new(job: Job, pods: &[Pod], now: Timestamp) -> Self {
         let name = job.name_any();
         let is_own = |pod: &&Pod| {
@@ -63,6 +65,7 @@ impl ObservedJob {
                 && jobs.all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
         };
         let pods: Vec<Pod> = pods.iter().filter(is_own).cloned().collect();
+
         let recorded = job
             .annotations()
             .get(RESULT)
@@ -72,16 +75,18 @@ impl ObservedJob {
             .or_else(|| outcome(&job, &pods))
             .or_else(|| pods.iter().find_map(outcome_beside_sidecar))
             .unwrap_or((Run::Active, None));
+
         let stuck = pods.iter().find_map(|pod| stuck_terminating(&name, pod, now));
         let blocker = stuck.or_else(|| pods.iter().find_map(start_failure)).map(Failure::from);
         Self { job, pods, run, finished_at, blocker }
     }
 
+    /// Returns an annotation of the Job.
     pub(crate) fn annotation(&self, key: &str) -> Option<&String> {
         self.job.annotations().get(key)
     }
 
-    /// Whether the working container of a pod is running.
+    /// Returns true if the working container of a pod is running.
     pub(crate) fn is_running(&self) -> bool {
         self.pods
             .iter()
@@ -90,8 +95,8 @@ impl ObservedJob {
             .any(|state| state.running.is_some())
     }
 
-    /// Whether the Job has to be replaced by one of this `revision`. Work that runs or has
-    /// succeeded is kept.
+    /// Returns true if the Job has to be replaced by one of this `revision`. A Job that is running
+    /// or has succeeded is kept.
     pub(crate) fn is_outdated(&self, revision: &str) -> bool {
         let has_succeeded =
             matches!(self.run, Run::Succeeded(_)) || last_message(&self.pods, true).is_some();
@@ -100,22 +105,24 @@ impl ObservedJob {
             && !has_succeeded
     }
 
-    /// The patch that records the result and suspends the Job, if only sidecars keep it active.
+    /// Returns the patch that records the result and suspends the Job, if only sidecars keep it
+    /// active.
     pub(crate) fn stop_sidecars(&self) -> Option<Value> {
         let is_due = self.run != Run::Active
             && self.annotation(RESULT).is_none()
             && outcome(&self.job, &self.pods).is_none();
+
         let result = json!([self.run, self.finished_at.map(Time)]).to_string();
         let metadata = json!({ "uid": self.job.uid(), "annotations": { RESULT: result } });
         is_due.then(|| json!({ "metadata": metadata, "spec": { "suspend": true } }))
     }
 
-    /// The message of a pod that failed, unless another one has taken its place.
+    /// Returns the message of a failed pod, unless another pod is running in its stead.
     pub(crate) fn last_failure(&self) -> Option<String> {
         last_message(&self.pods, false).filter(|_| !self.is_running())
     }
 
-    /// Why the working container was last restarted.
+    /// Returns why the working container was last restarted.
     pub(crate) fn last_restart(&self) -> Option<String> {
         self.pods
             .iter()
@@ -128,10 +135,12 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten())
 }
 
+/// Returns the status of the container that does the work.
 fn worker(pod: &Pod) -> Option<&ContainerStatus> {
     containers(pod).find(|container| [CONTAINER, REQUEST_CONTAINER].contains(&&*container.name))
 }
 
+/// Returns how the working container exited, if it has.
 fn exit(pod: &Pod) -> Option<&ContainerStateTerminated> {
     worker(pod)?.state.as_ref()?.terminated.as_ref()
 }
@@ -140,16 +149,18 @@ fn message(exit: &ContainerStateTerminated) -> String {
     exit.message.clone().or_else(|| exit.reason.clone()).unwrap_or_default()
 }
 
+/// Returns the termination message of the last pod whose work succeeded, or failed.
 fn last_message(pods: &[Pod], succeeded: bool) -> Option<String> {
     pods.iter().filter_map(exit).rfind(|exit| (exit.exit_code == 0) == succeeded).map(message)
 }
 
-/// How and when the work of a pod ended, if another container outlives it.
+/// Returns how and when the work of a pod ended, if another container outlives it.
 fn outcome_beside_sidecar(pod: &Pod) -> Option<(Run, Option<Timestamp>)> {
     let exit = exit(pod)?;
     containers(pod)
         .flat_map(|container| &container.state)
         .find(|state| state.terminated.is_none())?;
+
     // An evicted pod is replaced, and the container of the CronJob is restarted.
     let is_retried =
         pod.metadata.deletion_timestamp.is_some() || worker(pod)?.name == REQUEST_CONTAINER;
@@ -161,15 +172,15 @@ fn outcome_beside_sidecar(pod: &Pod) -> Option<(Run, Option<Timestamp>)> {
     Some((run, exit.finished_at.as_ref().map(|time| time.0)))
 }
 
-/// How and when the Job controller saw the Job finish.
+/// Returns how and when the Job finished, according to its conditions.
 fn outcome(job: &Job, pods: &[Pod]) -> Option<(Run, Option<Timestamp>)> {
     let conditions = job.status.as_ref()?.conditions.iter().flatten();
     conditions.filter(|condition| condition.status == "True").find_map(|condition| {
         let run = match condition.type_.as_str() {
             "Complete" => Run::Succeeded(last_message(pods, true).unwrap_or_default()),
             "Failed" => {
-                let why = last_message(pods, false).or_else(|| condition.message.clone());
-                Run::Failed(why.unwrap_or_else(|| "its pod said nothing".into()))
+                let reason = last_message(pods, false).or_else(|| condition.message.clone());
+                Run::Failed(reason.unwrap_or_else(|| "its pod said nothing".into()))
             }
             _ => return None,
         };
@@ -177,19 +188,21 @@ fn outcome(job: &Job, pods: &[Pod]) -> Option<(Run, Option<Timestamp>)> {
     })
 }
 
-/// Whether a pod is still there long after its kubelet should have removed it.
+/// Returns true if a pod still exists long after its kubelet should have removed it.
 pub(crate) fn is_overdue(pod: &Pod, now: Timestamp) -> bool {
     let due = pod.metadata.deletion_timestamp.as_ref();
     due.is_some_and(|due| now.duration_since(due.0) > TERMINATION_SLACK)
 }
 
-/// How to go on if a pod of `job` that is being deleted stays, as on a host that is lost. The Job
-/// makes no other pod before this one has ended. It also holds this one by a finalizer, so that
-/// `--force` for the pod alone changes nothing.
+/// Returns advice for the user if a pod of `job` is stuck terminating, as on a lost host.
+///
+/// The Job creates no other pod before this one has ended. It also holds the pod with a finalizer,
+/// so that a forced deletion of the pod alone changes nothing.
 fn stuck_terminating(job: &str, pod: &Pod, now: Timestamp) -> Option<String> {
     let host = pod.spec.as_ref()?.node_name.as_ref()?;
     let is_late = is_overdue(pod, now) && exit(pod).is_none();
     let name = pod.name_any();
+
     is_late.then(|| {
         format!(
             "host {host} does not end pod {name}: if that host is lost and surely off, `kubectl \
@@ -198,7 +211,7 @@ fn stuck_terminating(job: &str, pod: &Pod, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Why a pod does not start: its image or a Secret is missing, or it cannot be scheduled.
+/// Returns why a pod does not start: its image or a Secret is missing, or it cannot be scheduled.
 pub(crate) fn start_failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let init = status.init_container_statuses.iter().flatten();
@@ -207,12 +220,14 @@ pub(crate) fn start_failure(pod: &Pod) -> Option<String> {
         let reason = waiting.reason.as_deref().filter(|reason| !STARTING.contains(reason))?;
         Some(format!("{reason}: {}", waiting.message.as_deref().unwrap_or("no reason given")))
     });
+
     let unscheduled = || {
         let mut conditions = status.conditions.iter().flatten();
         let condition = conditions
             .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
         condition.message.clone()
     };
-    let why = waiting.or_else(unscheduled)?;
-    Some(format!("pod {} does not start: {why}", pod.name_any()))
+
+    let reason = waiting.or_else(unscheduled)?;
+    Some(format!("pod {} does not start: {reason}", pod.name_any()))
 }

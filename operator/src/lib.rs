@@ -1,5 +1,9 @@
 //! The CretoAI operator: turns a `CretoCluster` into a running chain, and keeps it running.
 //!
+//! A chain is an append-only ledger on which a set of validators, the pods of a StatefulSet, agree
+//! by Byzantine fault tolerant consensus. It starts with a genesis, a signed file that lists the
+//! first validators' keys. A reconfiguration is a signed change of that set.
+//!
 //! # One reconcile
 //!
 //! [`run`] starts a kube-rs controller, which calls [`cluster::reconcile::reconcile`] for a
@@ -15,8 +19,8 @@
 //!    reconfiguration that adds it once it has caught up.
 //! 4. **Apply.** [`cluster::apply`] executes the steps against the API server and the nodes. If a
 //!    step opens the way to another one, stages 2 to 4 repeat at once, a few times at most.
-//! 5. **Report.** [`cluster::status`] derives the status and its conditions. The components, such as
-//!    credentials, the archiver and the backup schedule, then pass through the same stages. The
+//! 5. **Report.** [`cluster::status`] derives the status and its conditions. The components, such
+//!    as credentials, the archiver and the backup schedule, then go through the same stages. The
 //!    reconcile publishes Events, writes the status and requeues the cluster.
 //!
 //! If a reconcile had nothing to do, the next ones only poll the nodes for a while, unless a watch
@@ -33,8 +37,8 @@
 //! # Invariants
 //!
 //! - A genesis is created only once.
-//! - No node becomes a validator without attestation.
-//! - No single node is believed about the chain.
+//! - No node becomes a validator without attestation, its proof of which pod it is.
+//! - No single node is trusted about the state of the chain.
 //! - The operator's own actions never take the quorum from a chain that tolerates a fault.
 //! - Data is never replaced by an empty chain.
 

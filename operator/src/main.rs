@@ -1,4 +1,4 @@
-//! The operator's process.
+//! The operator's entry point: sets up the runtime, logging and TLS, and calls [`run`].
 
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;

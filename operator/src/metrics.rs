@@ -1,4 +1,7 @@
-//! The operator's own metrics. Labels come from fixed lists or name a CretoCluster that exists.
+//! The operator's own Prometheus metrics.
+//!
+//! Every label value comes from a fixed list or names an existing CretoCluster, which bounds the
+//! number of series.
 
 use cretoai_serve::logging;
 use prometheus::{
@@ -6,19 +9,19 @@ use prometheus::{
     Registry, TextEncoder,
 };
 
-/// All metrics.
+/// All metrics of the operator. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     registry: Registry,
-    /// Passes, by result `ok`, `incomplete` or `error`.
+    /// Reconciles, by result: `ok`, `incomplete` or `error`.
     pub passes: IntCounterVec,
-    /// Duration of a pass.
+    /// The duration of a reconcile.
     pub seconds: Histogram,
-    /// Steps, by kind and result.
+    /// Applied steps, by kind and result.
     pub steps: IntCounterVec,
     /// Whether this process leads.
     pub leader: IntGauge,
-    /// When a pass ended well last, in seconds since 1970.
+    /// The Unix time at which the last successful reconcile ended.
     pub last_success: IntGauge,
     /// CretoClusters, as the API server counts them.
     pub clusters: IntGauge,
@@ -28,15 +31,15 @@ pub struct Metrics {
     pub backups_unhealthy: IntGauge,
     /// The time of each cluster's newest verified backup.
     pub backup_verified: IntGaugeVec,
-    /// The age at which that backup is overdue.
+    /// The age at which each cluster's newest verified backup is overdue.
     pub backup_max_age: IntGaugeVec,
     /// The time before which all certified records of each cluster are archived.
     pub archived_until: IntGaugeVec,
-    /// The permitted age of that time.
+    /// The permitted age of [`Self::archived_until`].
     pub archive_max_lag: IntGaugeVec,
     /// 1 for each cluster whose archive has a gap, or whose merges keep failing.
     pub archive_degraded: IntGaugeVec,
-    /// The time of each cluster's first expiry while that is announced, or 0.
+    /// The time at which each cluster's first records expire, while that is announced, or 0.
     pub first_expiry: IntGaugeVec,
     /// Whether the condition Witnessed is False, by cluster.
     pub anchors_unwitnessed: IntGaugeVec,
@@ -46,7 +49,7 @@ pub struct Metrics {
     pub superseded: IntGaugeVec,
     /// The time at which the newest record in each standby's destination was archived.
     pub standby_archived: IntGaugeVec,
-    /// The permitted age of that time.
+    /// The permitted age of [`Self::standby_archived`].
     pub standby_max_age: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
@@ -56,10 +59,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Registers them.
+    /// Creates and registers the metrics.
     ///
     /// # Errors
-    /// If two have one name, which the tests exclude.
+    /// If two have the same name, which the tests rule out.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
         let metrics = Self {
@@ -183,6 +186,7 @@ impl Metrics {
             )?,
             registry,
         };
+
         metrics.registry.register(Box::new(metrics.passes.clone()))?;
         metrics.registry.register(Box::new(metrics.seconds.clone()))?;
         metrics.registry.register(Box::new(metrics.steps.clone()))?;
@@ -212,13 +216,15 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// As Prometheus reads them.
+    /// Encodes the metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// If they do not encode.
+    /// If the encoding fails.
     pub fn text(&self) -> Result<String, prometheus::Error> {
-        let told = self.log_lines_dropped.get();
-        self.log_lines_dropped.inc_by(logging::dropped().saturating_sub(told));
+        // The logger keeps its own total, so the counter catches up with it at each scrape.
+        let counted = self.log_lines_dropped.get();
+        self.log_lines_dropped.inc_by(logging::dropped().saturating_sub(counted));
+
         let mut bytes = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -1,5 +1,8 @@
-//! Names, labels, annotations and ports. One place, because the node, the charts and the
-//! documentation rely on them.
+//! The names, labels, annotations and ports of a cluster's objects.
+//!
+//! They are defined in one module, because the node, the charts and the documentation rely on them.
+//! "The genesis" below is the ConfigMap with the signed file that starts the chain. It may outlive
+//! the CretoCluster, so its annotations pass facts on to a later CretoCluster of the same name.
 
 use cretoai_crds::ceremony::{APPROVAL, OFFER, ORDER, SIGNATURE};
 use cretoai_types::MAX_MEMBERS;
@@ -12,13 +15,13 @@ pub const MANAGER: &str = "creto-operator";
 pub const NODE: &str = "cretoai-node";
 /// Label on volumes and annotation on the admin key: the UID of the chain's first CretoCluster.
 pub const CLUSTER_UID: &str = "cretoai.io/cluster-uid";
-/// Label on everything of a cluster, also on what outlives it: the name of the CretoCluster.
+/// Label on every object of a cluster, even one that outlives it: the name of the CretoCluster.
 pub const CLUSTER: &str = "cretoai.io/cluster";
-/// Annotation on every object that we apply: hash of what the API server made of it, so that any
-/// later change of it is seen.
+/// Annotation on every applied object: the hash of the object as the API server stored it, which
+/// reveals any later change.
 pub const ADMITTED: &str = "cretoai.io/admitted";
-/// Annotation on every object that we apply: hash of what we want, so that an edit by hand is told
-/// from our own update.
+/// Annotation on every applied object: the hash of the desired object, which distinguishes a manual
+/// edit from the operator's own update.
 pub const DESIRED_HASH: &str = "cretoai.io/wanted";
 /// Annotation on the StatefulSet: when its controller was last asked to create pods again, in
 /// milliseconds since 1970.
@@ -30,10 +33,10 @@ pub const RETIRED: &str = "cretoai.io/retired-in-epoch";
 /// CretoCluster knows which volumes belong to the chain.
 pub const VALIDATORS: &str = "cretoai.io/validators";
 /// Annotation on the genesis: the image that all nodes ran last. A later CretoCluster that names no
-/// image goes on with it.
+/// image keeps using it.
 pub const IMAGE: &str = "cretoai.io/image";
-/// On the Deployment of a gateway with maintenance windows: the default image that it was given.
-/// The template cannot tell that, because an edit or a webhook may have changed its image.
+/// Annotation on the Deployment of a gateway with maintenance windows: the default image that it
+/// was given. The template does not show that, because an edit or a webhook may have changed it.
 pub const DEFAULT_IMAGE: &str = "cretoai.io/default-image";
 /// Annotation on the genesis: `status.safeguards` as JSON. It binds a later CretoCluster that
 /// adopts the chain.
@@ -48,10 +51,10 @@ pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
 pub const BASE_TEMPLATE: &str = "cretoai.io/base-template";
 /// The well-known label with the zone of a Kubernetes node.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// Annotation on the pod template: hash of `node.toml` without the settings that a running node
-/// takes up. So only a change of the other settings restarts the pods.
+/// Annotation on the pod template: the hash of `node.toml` without the settings that a running node
+/// reloads. So only a change of the other settings restarts the pods.
 pub const CONFIG_HASH: &str = "cretoai.io/config";
-/// The fingerprint of the gateway's key, on the gateway's pods: they read their key once.
+/// Annotation on the gateway's pods: the fingerprint of their key, which they read only at startup.
 pub const GATEWAY_KEY: &str = "cretoai.io/gateway-key";
 
 /// Port of the control interface (TCP, TLS with raw public keys).
@@ -73,13 +76,14 @@ pub const SEED_KEY: &str = "seed";
 /// Key of the signed genesis in its ConfigMap.
 pub const GENESIS_KEY: &str = "genesis";
 
-/// The Secret from which the generated Secret `name` is rebuilt after its deletion.
+/// Returns the name of the Secret from which the generated Secret `name` is rebuilt after its
+/// deletion.
 #[must_use]
 pub fn copy_of(name: &str) -> String {
     format!("{name}-copy")
 }
 
-/// Labels as a selector in a query.
+/// Formats `labels` as the label selector of a query.
 #[must_use]
 pub fn label_selector(labels: &BTreeMap<String, String>) -> String {
     let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
@@ -89,14 +93,14 @@ pub fn label_selector(labels: &BTreeMap<String, String>) -> String {
 /// The names of one cluster's objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {
-    /// Namespace of all of them.
+    /// The namespace of all the objects.
     pub namespace: String,
     /// Name of the CretoCluster, the StatefulSet and the PodDisruptionBudget.
     pub cluster: String,
 }
 
 impl Names {
-    /// The names of the cluster `cluster` in `namespace`.
+    /// Creates the names for the CretoCluster `cluster` in `namespace`.
     #[must_use]
     pub fn new(namespace: impl Into<String>, cluster: impl Into<String>) -> Self {
         Self { namespace: namespace.into(), cluster: cluster.into() }
@@ -106,14 +110,16 @@ impl Names {
         format!("{}-{suffix}", self.cluster)
     }
 
-    /// Pod and validator `ordinal`.
+    /// Returns the name of the pod with this ordinal, which is also the name of its validator.
     #[must_use]
     pub fn pod(&self, ordinal: usize) -> String {
         self.with(&ordinal.to_string())
     }
 
-    /// Ordinal of a pod of this cluster. Nobody can have the operator make more pods than a chain
-    /// has validators, whatever number is in a name.
+    /// Parses the ordinal from the name of one of this cluster's pods.
+    ///
+    /// An ordinal beyond the largest validator set is rejected, so that no name can make the
+    /// operator create more pods than a chain can have validators.
     #[must_use]
     pub fn ordinal(&self, pod: &str) -> Option<usize> {
         let digits = pod.strip_prefix(&self.cluster)?.strip_prefix('-')?;
@@ -121,135 +127,139 @@ impl Names {
         (ordinal < MAX_MEMBERS && self.pod(ordinal) == pod).then_some(ordinal)
     }
 
-    /// Volume claim of pod `ordinal`.
+    /// Returns the name of the volume claim of the pod with this ordinal.
     #[must_use]
     pub fn volume(&self, ordinal: usize) -> String {
         format!("data-{}", self.pod(ordinal))
     }
 
-    /// Ordinal of a volume claim of this cluster.
+    /// Parses the ordinal from the name of one of this cluster's volume claims.
     #[must_use]
     pub fn volume_ordinal(&self, claim: &str) -> Option<usize> {
         self.ordinal(claim.strip_prefix("data-")?)
     }
 
-    /// Headless Service that gives the pods their names.
+    /// Names the headless Service that gives the pods their DNS names.
     #[must_use]
     pub fn headless(&self) -> String {
         self.with("nodes")
     }
 
-    /// The Job that searches the backup destination for earlier ledgers.
+    /// Names the Job that searches the backup destination for earlier ledgers.
     #[must_use]
     pub fn ledger_search(&self) -> String {
         self.with("ledgers")
     }
 
-    /// The archiver's objects.
+    /// Names the objects of the archiver, which uploads new records to the bucket.
     #[must_use]
     pub fn archiver(&self) -> String {
         format!("{}-archiver", self.cluster)
     }
 
-    /// Deployment, Service, NetworkPolicy and Secret of the history reader.
+    /// Names the Deployment, Service, NetworkPolicy and Secret of the history reader, which serves
+    /// old records from the bucket.
     #[must_use]
     pub fn history(&self) -> String {
         format!("{}-history", self.cluster)
     }
 
-    /// Service for clients.
+    /// Names the Service for clients.
     #[must_use]
     pub fn api(&self) -> String {
         self.with("api")
     }
 
-    /// ConfigMap with `node.toml`.
+    /// Names the ConfigMap with `node.toml`.
     #[must_use]
     pub fn config(&self) -> String {
         self.with("config")
     }
 
-    /// ConfigMap with the signed genesis.
+    /// Names the ConfigMap with the signed genesis.
     #[must_use]
     pub fn genesis(&self) -> String {
         self.with("genesis")
     }
 
-    /// ConfigMap with the files that the owners of a chain exchange.
+    /// Names the ceremony ConfigMap, in which the owners of a shared chain exchange files.
     #[must_use]
     pub fn ceremony(&self) -> String {
         self.with("ceremony")
     }
 
-    /// The file of that ConfigMap with the offer of this CretoCluster.
+    /// Names the ceremony file in which this owner offers its keys for the genesis.
     #[must_use]
     pub fn offer(&self) -> String {
         format!("{}{OFFER}", self.cluster)
     }
 
-    /// The file with its signature of the genesis.
+    /// Names the ceremony file with this owner's signature of the genesis.
     #[must_use]
     pub fn signature(&self) -> String {
         format!("{}{SIGNATURE}", self.cluster)
     }
 
-    /// The file with the order that it asks the other owners to sign.
+    /// Names the ceremony file with the reconfiguration that this owner asks the others to sign.
     #[must_use]
     pub fn order(&self) -> String {
         format!("{}{ORDER}", self.cluster)
     }
 
-    /// The file with its signature of another owner's order.
+    /// Names the ceremony file with this owner's signature of another owner's reconfiguration.
     #[must_use]
     pub fn approval(&self) -> String {
         format!("{}{APPROVAL}", self.cluster)
     }
 
-    /// Secret with the admin key's seed.
+    /// Names the Secret with the seed of the admin key, which signs changes of the validators.
     #[must_use]
     pub fn admin_key(&self) -> String {
         self.with("admin-key")
     }
 
-    /// Secret with the control key's seed.
+    /// Names the Secret with the seed of the control key, which authenticates the operator to
+    /// nodes.
     #[must_use]
     pub fn control_key(&self) -> String {
         self.with("control-key")
     }
 
-    /// Secret with the seed of the gateway's key.
+    /// Names the Secret with the seed of the gateway's key.
     #[must_use]
     pub fn gateway_key(&self) -> String {
         self.with("gateway-key")
     }
 
-    /// The name of a chain of one owner, for people. Only the chain id is unique.
+    /// Returns the display name of a chain with one owner. Only the chain ID is unique.
     #[must_use]
     pub fn chain(&self) -> String {
         format!("{}/{}", self.namespace, self.cluster)
     }
 
-    /// ServiceAccount of the pods.
+    /// Names the ServiceAccount of the nodes' pods.
     #[must_use]
     pub fn service_account(&self) -> String {
         self.with("node")
     }
 
-    /// The user that the API server sees behind a token of that ServiceAccount.
+    /// Returns the user name under which the API server knows that ServiceAccount.
     #[must_use]
     pub fn service_account_user(&self) -> String {
         format!("system:serviceaccount:{}:{}", self.namespace, self.service_account())
     }
 
-    /// NetworkPolicy for one of the ports.
+    /// Names the NetworkPolicy for one of the ports.
     #[must_use]
     pub fn network_policy(&self, port: &str) -> String {
         self.with(port)
     }
 
-    /// The labels that select the pods. They never change, because a StatefulSet's selector is
-    /// immutable. The StatefulSet controller puts them on volume claims too, so they include no
-    /// label by which a GitOps tool tracks its own resources.
+    /// Returns the labels that select the nodes' pods.
+    ///
+    /// They never change, because a StatefulSet's selector is immutable. The StatefulSet controller
+    /// puts them on volume claims too, so they include no label by which a GitOps tool tracks its
+    /// own resources.
     #[must_use]
     pub fn selector(&self) -> BTreeMap<String, String> {
         [("app.kubernetes.io/name", NODE), (CLUSTER, self.cluster.as_str())]
@@ -258,7 +268,8 @@ impl Names {
             .collect()
     }
 
-    /// Labels of objects that may outlive the CretoCluster: admin key, genesis and volume claims.
+    /// Returns the labels of objects that may outlive the CretoCluster: the admin key, the genesis
+    /// and the volume claims.
     #[must_use]
     pub fn retained_labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.selector();
@@ -266,13 +277,13 @@ impl Names {
         labels
     }
 
-    /// The Secret with every backup key that the operator has seen.
+    /// Names the Secret with every backup key that the operator has seen.
     #[must_use]
     pub fn key_ring(&self) -> String {
         cretoai_crds::Backup::key_ring(&self.cluster)
     }
 
-    /// Labels of objects that go with the CretoCluster.
+    /// Returns the labels of objects that are deleted with the CretoCluster.
     #[must_use]
     pub fn labels(&self) -> BTreeMap<String, String> {
         let mut labels = self.retained_labels();
@@ -281,8 +292,8 @@ impl Names {
     }
 }
 
-/// Annotations on what may outlive the CretoCluster: Argo CD neither prunes nor deletes it, and
-/// does not call its application out of sync for it.
+/// Returns the annotations of objects that may outlive the CretoCluster. With them, Argo CD neither
+/// prunes nor deletes the object, and does not report its application as out of sync.
 #[must_use]
 pub fn retained_annotations() -> BTreeMap<String, String> {
     [
@@ -294,7 +305,7 @@ pub fn retained_annotations() -> BTreeMap<String, String> {
     .collect()
 }
 
-/// The audience of the token by which a pod proves who it is.
+/// Returns the audience of the ServiceAccount token with which a pod proves its identity.
 #[must_use]
 pub fn token_audience(cluster_uid: &str) -> String {
     format!("creto.cretoai.io/{cluster_uid}")

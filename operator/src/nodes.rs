@@ -1,4 +1,9 @@
-//! The operator's calls to nodes, behind a trait, so that tests need no network.
+//! The operator's client for the control port of the nodes, behind traits so that tests need no
+//! network.
+//!
+//! A reconcile polls the nodes through it while it observes, and instructs them while it applies
+//! its steps. An epoch is the period of one set of validators, and a reconfiguration is the signed
+//! change that ends it. A learner is a node that copies the chain without voting.
 
 use crate::names::METRICS_PORT;
 use async_trait::async_trait;
@@ -21,37 +26,39 @@ use std::{
     time::Duration,
 };
 
-/// How long one question may take. Short, since a pass asks all nodes at once and its status should
-/// be fresh.
+/// The timeout of one request. It is short, because a reconcile polls all nodes at once and the
+/// status should be fresh.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a node gave no answer that counts.
+/// The failure of a request to a node.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// No answer came within [`REQUEST_TIMEOUT`].
+    /// The node did not respond within [`REQUEST_TIMEOUT`].
     #[error("{0} did not respond within {limit} s", limit = REQUEST_TIMEOUT.as_secs())]
     Timeout(SocketAddr),
-    /// The call failed, or the node refused.
+    /// The request failed, or the node rejected it.
     #[error(transparent)]
     Control(#[from] ControlError),
 }
 
-/// A node that is known by its key.
+/// The address of a node whose key is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
-    /// Its pod.
+    /// The name of the node's pod.
     pub pod: String,
-    /// The address of its control port.
+    /// The address of the node's control port.
     pub address: SocketAddr,
-    /// The key that it must prove.
+    /// The key that the node must prove to hold.
     pub key: PublicKey,
 }
 
-/// Nodes of one cluster.
+/// A client for the nodes of one cluster.
 #[async_trait]
 pub trait NodeClient: Send + Sync {
-    /// Attests the node at `address`. The answer is proven to be the key's own, for this nonce, and
-    /// agrees to be a validator of the chain with this name.
+    /// Requests the attestation of the node at `address`, and returns it with the node's key.
+    ///
+    /// The attestation is verified to come from that key and to cover `nonce`. In it the node
+    /// agrees to be a validator of the chain `chain_name`.
     async fn attest(
         &self,
         address: SocketAddr,
@@ -59,11 +66,12 @@ pub trait NodeClient: Send + Sync {
         chain_name: &str,
     ) -> Result<(PublicKey, Attestation), NodeError>;
 
-    /// Has the node, which waits for its genesis, send datagrams to others that wait, too. Returns
-    /// the length of the longest one that each of them answered, or 0.
+    /// Makes a node that waits for its genesis send datagrams to `peers`, which wait too. Returns
+    /// for each peer the length of the longest datagram that it responded to, or 0.
     async fn datagrams(&self, from: &Contact, peers: &[SocketAddr]) -> Result<Vec<u16>, NodeError>;
 
-    /// Gives the node its genesis, to follow the chain as a learner if it is none of its members.
+    /// Gives the node its genesis. With `learner`, the node follows a chain that it is no member
+    /// of.
     async fn put_genesis(
         &self,
         to: &Contact,
@@ -71,18 +79,18 @@ pub trait NodeClient: Send + Sync {
         learner: bool,
     ) -> Result<(), NodeError>;
 
-    /// The genesis that the node at `address` holds. It has to be verified.
+    /// Fetches the genesis of the node at `address`. The caller has to verify it.
     async fn genesis(&self, address: SocketAddr) -> Result<SignedGenesis, NodeError>;
 
-    /// The status of the node at `address`, and the key that it proves.
+    /// Returns the key that the node at `address` proves to hold, and its status.
     async fn identify(&self, address: SocketAddr) -> Result<(PublicKey, NodeStatus), NodeError>;
 
-    /// Like [`Self::identify`], with the node's storage figures.
+    /// Returns the node's proven key, and its status together with its storage figures.
     async fn report(&self, address: SocketAddr) -> Result<(PublicKey, NodeReport), NodeError> {
         self.identify(address).await.map(|(key, status)| (key, status.into()))
     }
 
-    /// The ends of epochs from `first` on, which prove themselves.
+    /// Fetches the ends of the epochs from `first` on. Each carries its own proof.
     async fn epoch_ends(
         &self,
         address: SocketAddr,
@@ -92,13 +100,13 @@ pub trait NodeClient: Send + Sync {
     /// Lets the holders of `learners` connect to the node and copy the chain.
     async fn admit_learners(&self, to: &Contact, learners: &[PublicKey]) -> Result<(), NodeError>;
 
-    /// Lets the node give up its records for a snapshot, while `sequence` is its newest.
+    /// Permits the node to replace its records with a snapshot, while `sequence` is its newest.
     async fn rejoin(&self, to: &Contact, sequence: u64) -> Result<(), NodeError>;
 
-    /// Has port 8080 of the node serve the holder of this key alone, or everybody.
+    /// Restricts the node's client port to the holder of `key`, or with `None` opens it to all.
     async fn admit_gateway(&self, to: &Contact, key: Option<Hash>) -> Result<(), NodeError>;
 
-    /// Asks the node whose key `change` brings in for its part of the order.
+    /// Requests the consent to a reconfiguration from the node whose key `change` adds.
     async fn consent(
         &self,
         of: &Contact,
@@ -106,7 +114,7 @@ pub trait NodeClient: Send + Sync {
         change: &Change,
     ) -> Result<(Option<Ready>, Signature), NodeError>;
 
-    /// Asks a validator for its next key, and for the signatures of both keys under the order.
+    /// Requests a validator's next key, and the signatures of both its keys on the rotation.
     async fn rotate(
         &self,
         of: &Contact,
@@ -114,14 +122,14 @@ pub trait NodeClient: Send + Sync {
         id: NodeId,
     ) -> Result<(PublicKey, Vec<Signature>), NodeError>;
 
-    /// Hands in an order to change the validators.
-    async fn reconfigure(&self, to: &Contact, order: &SignedReconfig) -> Result<(), NodeError>;
+    /// Submits a signed reconfiguration to the node.
+    async fn reconfigure(&self, to: &Contact, reconfig: &SignedReconfig) -> Result<(), NodeError>;
 }
 
-/// The way to the pods of a cluster.
+/// Connects to the pods of a cluster.
 #[async_trait]
 pub trait Connector: Send + Sync {
-    /// The client.
+    /// Returns a client that authenticates with the cluster's control key.
     ///
     /// # Errors
     /// If the key cannot be used.
@@ -137,7 +145,7 @@ pub trait Connector: Send + Sync {
     async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>>;
 }
 
-/// Real nodes.
+/// The [`Connector`] that uses the real network.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Network;
 
@@ -167,12 +175,12 @@ impl Connector for Network {
     }
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     address: SocketAddr,
     call: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, NodeError> {
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
-    Ok(answer.map_err(|_| NodeError::Timeout(address))??)
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
+    Ok(response.map_err(|_| NodeError::Timeout(address))??)
 }
 
 #[async_trait]
@@ -183,11 +191,11 @@ impl NodeClient for ControlClient {
         nonce: &[u8; 32],
         chain_name: &str,
     ) -> Result<(PublicKey, Attestation), NodeError> {
-        in_time(address, self.attest(address, nonce, chain_name)).await
+        with_timeout(address, self.attest(address, nonce, chain_name)).await
     }
 
     async fn datagrams(&self, from: &Contact, peers: &[SocketAddr]) -> Result<Vec<u16>, NodeError> {
-        in_time(from.address, self.datagrams(from.address, &from.key, peers)).await
+        with_timeout(from.address, self.datagrams(from.address, &from.key, peers)).await
     }
 
     async fn put_genesis(
@@ -198,22 +206,22 @@ impl NodeClient for ControlClient {
     ) -> Result<(), NodeError> {
         let address = to.address;
         if learner {
-            in_time(address, self.put_genesis_to_learner(address, &to.key, genesis)).await
+            with_timeout(address, self.put_genesis_to_learner(address, &to.key, genesis)).await
         } else {
-            in_time(address, self.put_genesis(address, &to.key, genesis)).await
+            with_timeout(address, self.put_genesis(address, &to.key, genesis)).await
         }
     }
 
     async fn genesis(&self, address: SocketAddr) -> Result<SignedGenesis, NodeError> {
-        in_time(address, self.genesis(address)).await
+        with_timeout(address, self.genesis(address)).await
     }
 
     async fn identify(&self, address: SocketAddr) -> Result<(PublicKey, NodeStatus), NodeError> {
-        in_time(address, self.identify(address)).await
+        with_timeout(address, self.identify(address)).await
     }
 
     async fn report(&self, address: SocketAddr) -> Result<(PublicKey, NodeReport), NodeError> {
-        in_time(address, self.report(address)).await
+        with_timeout(address, self.report(address)).await
     }
 
     async fn epoch_ends(
@@ -221,19 +229,19 @@ impl NodeClient for ControlClient {
         address: SocketAddr,
         first: Epoch,
     ) -> Result<Vec<EpochStep>, NodeError> {
-        in_time(address, self.epoch_ends(address, first)).await
+        with_timeout(address, self.epoch_ends(address, first)).await
     }
 
     async fn admit_learners(&self, to: &Contact, learners: &[PublicKey]) -> Result<(), NodeError> {
-        in_time(to.address, self.admit_learners(to.address, &to.key, learners)).await
+        with_timeout(to.address, self.admit_learners(to.address, &to.key, learners)).await
     }
 
     async fn rejoin(&self, to: &Contact, sequence: u64) -> Result<(), NodeError> {
-        in_time(to.address, self.rejoin(to.address, &to.key, sequence)).await
+        with_timeout(to.address, self.rejoin(to.address, &to.key, sequence)).await
     }
 
     async fn admit_gateway(&self, to: &Contact, key: Option<Hash>) -> Result<(), NodeError> {
-        in_time(to.address, self.admit_gateway(to.address, &to.key, key)).await
+        with_timeout(to.address, self.admit_gateway(to.address, &to.key, key)).await
     }
 
     async fn consent(
@@ -242,7 +250,7 @@ impl NodeClient for ControlClient {
         epoch: Epoch,
         change: &Change,
     ) -> Result<(Option<Ready>, Signature), NodeError> {
-        in_time(of.address, self.consent(of.address, &of.key, epoch, change)).await
+        with_timeout(of.address, self.consent(of.address, &of.key, epoch, change)).await
     }
 
     async fn rotate(
@@ -251,10 +259,10 @@ impl NodeClient for ControlClient {
         epoch: Epoch,
         id: NodeId,
     ) -> Result<(PublicKey, Vec<Signature>), NodeError> {
-        in_time(of.address, self.rotate(of.address, &of.key, epoch, id)).await
+        with_timeout(of.address, self.rotate(of.address, &of.key, epoch, id)).await
     }
 
-    async fn reconfigure(&self, to: &Contact, order: &SignedReconfig) -> Result<(), NodeError> {
-        in_time(to.address, self.reconfigure(to.address, &to.key, order)).await
+    async fn reconfigure(&self, to: &Contact, reconfig: &SignedReconfig) -> Result<(), NodeError> {
+        with_timeout(to.address, self.reconfigure(to.address, &to.key, reconfig)).await
     }
 }

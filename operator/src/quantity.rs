@@ -1,7 +1,8 @@
-//! Kubernetes quantities, compared by value: the API server rewrites `1024Mi` as `1Gi`.
+//! Compares Kubernetes quantities by value, because the API server rewrites `1024Mi` as `1Gi`.
 
-/// The value in thousandths, or nothing if this is no quantity above zero that fits. Fractions of a
-/// thousandth count as one, as in Kubernetes.
+/// Parses a quantity into thousandths, rounding up as Kubernetes does.
+///
+/// Returns `None` if `text` is malformed, negative or too large.
 #[must_use]
 pub fn thousandths(text: &str) -> Option<u128> {
     let text = text.strip_prefix('+').unwrap_or(text);
@@ -11,6 +12,7 @@ pub fn thousandths(text: &str) -> Option<u128> {
     if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || number.len() > 24 {
         return None;
     }
+
     let decimal = |exponent: u32| 10_u128.checked_pow(exponent);
     let binary =
         |exponent: u32| 1024_u128.checked_pow(exponent).and_then(|unit| unit.checked_mul(1000));
@@ -33,22 +35,18 @@ pub fn thousandths(text: &str) -> Option<u128> {
         // The exponent form: 12e9.
         _ => {
             let exponent = suffix.strip_prefix(['e', 'E'])?;
-            decimal(
-                exponent
-                    .strip_prefix('+')
-                    .unwrap_or(exponent)
-                    .parse::<u32>()
-                    .ok()?
-                    .checked_add(3)?,
-            )
+            let exponent = exponent.strip_prefix('+').unwrap_or(exponent);
+            let exponent = exponent.parse::<u32>().ok()?;
+            decimal(exponent.checked_add(3)?)
         }
     }?;
+
     let number: u128 = format!("{whole}{fraction}").parse().ok()?;
     let scale = decimal(u32::try_from(fraction.len()).ok()?)?;
     number.checked_mul(unit).map(|value| value.div_ceil(scale))
 }
 
-/// Whether both are quantities of the same value.
+/// Returns true if the texts are equal, or are quantities of the same value.
 #[must_use]
 pub fn same(left: &str, right: &str) -> bool {
     left == right || thousandths(left).is_some_and(|value| thousandths(right) == Some(value))

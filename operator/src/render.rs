@@ -39,7 +39,8 @@ pub fn objects(
     genesis: SignedGenesis,
     gateway_key: Hash,
 ) -> Result<Vec<Value>> {
-    let (chain_id, version) = (genesis.genesis.chain_id().to_string(), env!("CARGO_PKG_VERSION"));
+    let chain_id = genesis.genesis.chain_id().to_string();
+    let version = env!("CARGO_PKG_VERSION");
     let settings = Settings {
         node_image: "cretoai-node".into(),
         gateway_image: "cretoai-api".into(),
@@ -48,6 +49,8 @@ pub fn objects(
         listen_ip: Ipv4Addr::UNSPECIFIED.into(),
         timing: Timing::PRODUCTION,
     };
+
+    // Fake the status of a bootstrapped cluster, on which some builders depend.
     let saved = json!({
         "type": "RecoveryFileCurrent", "status": "True", "reason": "Saved", "message": "",
         "lastTransitionTime": "2026-01-01T00:00:00Z",
@@ -58,6 +61,7 @@ pub fn objects(
         "chainId": chain_id, "protocolVersion": 3, "conditions": [saved],
         "safeguards": { "acceptsWrites": true, "backups": "Encrypted" },
     }))?);
+
     let cluster = Cluster::new(&resource)?;
     let mut objects = nodes_and_gateway(&cluster, &settings, genesis, gateway_key);
     objects.extend(client_secrets(&cluster));
@@ -108,10 +112,13 @@ fn secret(name: &str, data: &Value) -> Value {
     json!({ "kind": "Secret", "metadata": { "name": name }, "stringData": data })
 }
 
+/// Returns the Secret with each client's token, and the one with the list of all clients.
 fn client_secrets(cluster: &Cluster) -> Vec<Value> {
-    let (name, seed) = (&cluster.names.cluster, cluster.uid.as_bytes());
+    let name = &cluster.names.cluster;
+    let seed = cluster.uid.as_bytes();
     let issue = |spec: &ApiClient| clients::advance(spec, None, seed, 0, spec.name.clone());
     let list = ClientList { clients: cluster.clients().map(issue).collect(), ..Default::default() };
+
     let files =
         json!({ LIST_KEY: list.encode(seed), TOKENS_KEY: clients::tokens_file(&list.clients) });
     let tokens = list.clients.iter().map(|client| {
@@ -121,6 +128,7 @@ fn client_secrets(cluster: &Cluster) -> Vec<Value> {
     tokens.chain([secret(&list_secret(name), &files)]).collect()
 }
 
+/// Returns the two Jobs of a backup, and the archiver and history reader if the spec has them.
 fn backup_workloads(cluster: &Cluster, settings: &Settings, chain_id: &str) -> Result<Vec<Value>> {
     let backup = cluster.spec.backup.as_ref().context("the manifest has no spec.backup")?;
     let builder = JobBuilder::new(cluster, settings, &backup.destination, chain_id);
@@ -128,17 +136,20 @@ fn backup_workloads(cluster: &Cluster, settings: &Settings, chain_id: &str) -> R
     let source = Source { pod: "{node}".into(), address, key: "{nodeKey}".into() };
     let verification = builder.verify(0, "{id}", "{chainHash}", Some(&backup.retention));
     let mut objects = vec![json!(builder.upload(0, &source)), json!(verification)];
+
     let Some(continuous) = cluster.continuous() else { return Ok(objects) };
     let expiry = expiry::max_age_days(cluster).map(|days| expiry::setting(cluster, days, &[]));
     let expiry = expiry.transpose().map_err(anyhow::Error::msg)?.unwrap_or_default();
     let digests = (Hash::ZERO, Hash::ZERO);
     let mut desired =
         Vec::from(deployments::archiver(&builder, continuous, digests, &expiry, None));
+
     if let Some(history) = continuous.history.as_ref().filter(|_| cluster.serves_history()) {
         let destination = deployments::history_destination(&backup.destination, history);
         let builder = JobBuilder::new(cluster, settings, &destination, chain_id);
         desired.extend(deployments::history(&builder, history, Hash::ZERO));
     }
+
     objects.extend(desired.into_iter().filter_map(|desired| desired.object));
     Ok(objects)
 }

@@ -6,7 +6,7 @@
 use cronexpr::{Crontab, FallbackTimezoneOption, MakeTimestamp, ParseOptions};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// The least and greatest value of each cron field.
+/// The minimum and maximum of each cron field.
 const RANGES: [(u32, u32); 5] = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 6)];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
@@ -20,13 +20,13 @@ pub fn cron(text: &str) -> Result<Crontab, cronexpr::Error> {
     Ok(schedule)
 }
 
-/// Whether `text` is a valid schedule that never fires.
+/// Returns true if `text` is a well-formed schedule that never fires.
 #[must_use]
 pub fn never_fires(text: &str) -> bool {
     parse(text).is_ok() && cron(text).is_err()
 }
 
-/// The duration of an `@every` schedule.
+/// Returns the duration of an `@every` schedule, or `None` for any other text.
 #[must_use]
 pub fn interval(text: &str) -> Option<SignedDuration> {
     let duration = text.trim().strip_prefix("@every ")?.trim_start();
@@ -37,7 +37,7 @@ pub fn interval(text: &str) -> Option<SignedDuration> {
     duration.is_positive().then_some(duration)
 }
 
-/// The first time after `after` at which a cron schedule fires.
+/// Returns the first time after `after` at which a cron schedule fires.
 #[must_use]
 pub fn next(text: &str, after: Timestamp) -> Option<Timestamp> {
     let after = MakeTimestamp::from_millisecond(after.as_millisecond()).ok()?;
@@ -46,22 +46,23 @@ pub fn next(text: &str, after: Timestamp) -> Option<Timestamp> {
     Timestamp::from_millisecond(next.as_millisecond()).ok()
 }
 
-/// What is wrong with the schedule `text` of the spec's `field`, with the fix.
+/// Validates the schedule `text` of the spec's `field`. Returns the error message, with the fix.
 #[must_use]
 pub fn fault(field: &str, text: &str) -> Option<String> {
-    let why = cron(text).err().filter(|_| interval(text).is_none())?;
+    let error = cron(text).err().filter(|_| interval(text).is_none())?;
     Some(if never_fires(text) {
         format!("{field} {text:?} never fires; correct or remove it")
     } else {
         format!(
             "{field} {text:?} is not a valid schedule; write five cron fields such as \"0 3 1 * \
-             *\", a macro such as @daily, or an interval such as \"@every 6h\" ({why})"
+             *\", a macro such as @daily, or an interval such as \"@every 6h\" ({error})"
         )
     })
 }
 
-/// `text` as a CronJob accepts it: without 7 for Sunday, and without days in an interval. A text
-/// that needs no translation is unchanged, so that no existing CronJob is updated.
+/// Translates `text` to what a CronJob accepts: no 7 for Sunday, and no days in an interval.
+///
+/// A text that needs no translation is returned unchanged, so that no existing CronJob is updated.
 #[must_use]
 pub fn for_cron_job(text: &str) -> String {
     let trimmed = text.trim();
@@ -70,6 +71,7 @@ pub fn for_cron_job(text: &str) -> String {
         let hours = days.map(|days| format!("@every {}h", days.as_hours()));
         return hours.unwrap_or_else(|| trimmed.split_whitespace().collect::<Vec<_>>().join(" "));
     }
+
     let fields: Vec<&str> = text.split_whitespace().collect();
     let [minute, hour, day, month, weekdays] = fields[..] else { return text.to_owned() };
     let items = weekdays.split(',').map(|item| up_to_sunday(item).unwrap_or(item.to_owned()));
@@ -88,13 +90,16 @@ fn up_to_sunday(item: &str) -> Option<String> {
     };
     let (range, step) = item.split_once('/').unwrap_or((item, "1"));
     let (first, last) = range.split_once('-').unwrap_or((range, range));
-    let (first, last) = (number(first)?, number(last)?);
+    let first = number(first)?;
+    let last = number(last)?;
     let step = step.parse().ok().filter(|step| *step > 0)?;
+
     let days = (first..=7).step_by(step).map(|day| (day % 7).to_string());
-    (first <= 7 && (last == 7 || last == 0 && first > 0))
-        .then(|| days.collect::<Vec<_>>().join(","))
+    let ends_on_sunday = first <= 7 && (last == 7 || last == 0 && first > 0);
+    ends_on_sunday.then(|| days.collect::<Vec<_>>().join(","))
 }
 
+/// Parses five cron fields or a macro, without checking that the schedule ever fires.
 fn parse(text: &str) -> Result<Crontab, cronexpr::Error> {
     let text = for_cron_job(text).replace('?', "*").to_ascii_uppercase();
     let fields = match text.as_str() {
@@ -105,24 +110,25 @@ fn parse(text: &str) -> Result<Crontab, cronexpr::Error> {
         "@HOURLY" => "0 * * * *",
         fields => fields,
     };
-    let fields = fields.split_whitespace().enumerate().map(|(at, field)| match RANGES.get(at) {
+    let fields = fields.split_whitespace().enumerate().map(|(i, field)| match RANGES.get(i) {
         Some(range) => {
             let items = field.split(',').map(|item| without_long_step(item, *range));
             items.collect::<Vec<_>>().join(",")
         }
         None => field.to_owned(),
     });
+
     let mut options = ParseOptions::default();
     options.fallback_timezone_option = FallbackTimezoneOption::UTC;
     cronexpr::parse_crontab_with(&fields.collect::<Vec<_>>().join(" "), options)
 }
 
-/// A step beyond the field's range, as in `*/60`, selects only the first value. A CronJob accepts
-/// it, and the parser does not.
-fn without_long_step(item: &str, (least, most): (u32, u32)) -> String {
+/// Replaces an item whose step exceeds the field's range, such as `*/60`, with the only value that
+/// it selects. A CronJob accepts such a step, but the parser does not.
+fn without_long_step(item: &str, (min, max): (u32, u32)) -> String {
     match item.split_once('/') {
-        Some((range, step)) if step.parse::<u32>().is_ok_and(|step| step > most) => {
-            range.split('-').next().unwrap_or(range).replace('*', &least.to_string())
+        Some((range, step)) if step.parse::<u32>().is_ok_and(|step| step > max) => {
+            range.split('-').next().unwrap_or(range).replace('*', &min.to_string())
         }
         _ => item.to_owned(),
     }

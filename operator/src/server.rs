@@ -1,4 +1,4 @@
-//! `/health`, `/ready` and `/metrics` of the operator, plain HTTP.
+//! The operator's plain HTTP server, for `/health`, `/ready` and `/metrics`.
 
 use crate::{
     health::{Health, HealthError},
@@ -8,14 +8,14 @@ use axum::{Router, http::StatusCode, routing::get};
 use std::time::Instant;
 use tokio::net::TcpListener;
 
-fn answer(verdict: Result<(), HealthError>) -> (StatusCode, String) {
+fn probe_response(verdict: Result<(), HealthError>) -> (StatusCode, String) {
     match verdict {
         Ok(()) => (StatusCode::OK, "ok\n".to_string()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
     }
 }
 
-/// Serves on `listener` until `stop`. A standby is as ready as the leader.
+/// Serves on `listener` until `stop` completes. Readiness does not depend on leadership.
 ///
 /// # Errors
 /// If the listener fails.
@@ -25,10 +25,13 @@ pub async fn serve(
     health: Health,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    let lives = health.clone();
+    let liveness = health.clone();
     let router = Router::new()
-        .route("/health", get(move || async move { answer(lives.healthy(Instant::now())) }))
-        .route("/ready", get(move || async move { answer(health.ready(Instant::now())) }))
+        .route(
+            "/health",
+            get(move || async move { probe_response(liveness.healthy(Instant::now())) }),
+        )
+        .route("/ready", get(move || async move { probe_response(health.ready(Instant::now())) }))
         .route(
             "/metrics",
             get(move || async move {

@@ -1,4 +1,4 @@
-//! Writes the status subresource of a custom resource.
+//! Writes the status subresource of a custom resource, as the last stage of a reconcile.
 
 use crate::names::MANAGER;
 use kube::{
@@ -8,11 +8,11 @@ use kube::{
 use serde::Serialize;
 use serde_json::json;
 
-/// How often a write is repeated because the resource has changed meanwhile.
+/// How many times a write is retried after a conflict.
 const MAX_CONFLICTS: usize = 5;
 
 /// Applies `status` to the resource that was read with the metadata `read`. Returns false, and
-/// writes nothing, if that was deleted and created again.
+/// writes nothing, if the resource was deleted and recreated since.
 ///
 /// The status subresource ignores the UID in a patch, so the resource version guards the write.
 pub(crate) async fn apply_status<K: Resource<DynamicType = ()>>(
@@ -24,7 +24,9 @@ pub(crate) async fn apply_status<K: Resource<DynamicType = ()>>(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<K>(&()));
     let parameters = PatchParams::apply(MANAGER).force();
-    let (mut version, mut conflicts) = (read.resource_version.clone(), 0);
+
+    let mut version = read.resource_version.clone();
+    let mut conflicts = 0;
     loop {
         let body = json!({
             "apiVersion": K::api_version(&()),
@@ -36,10 +38,13 @@ pub(crate) async fn apply_status<K: Resource<DynamicType = ()>>(
             Err(kube::Error::Api(error)) if error.code == 409 && conflicts < MAX_CONFLICTS => {}
             result => return result.map(|_| true),
         }
+
+        // The write conflicted. Retry with the new version, if this is still the same resource.
         let current = api.get(name).await?.metadata;
         if current.uid != read.uid {
             return Ok(false);
         }
-        (version, conflicts) = (current.resource_version, conflicts + 1);
+        version = current.resource_version;
+        conflicts += 1;
     }
 }

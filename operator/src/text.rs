@@ -1,8 +1,9 @@
-//! Sizes, durations and messages as a status shows them.
+//! Formats sizes, durations and messages for the status.
 
-/// The most characters of a message in the status.
+/// The number of characters after which a message in the status is truncated.
 const MAX_MESSAGE: usize = 600;
 
+/// Trims `text`, and truncates it with an ellipsis if it is too long for the status.
 pub(crate) fn shorten(text: &str) -> String {
     let text = text.trim();
     if text.chars().count() <= MAX_MESSAGE {
@@ -11,7 +12,7 @@ pub(crate) fn shorten(text: &str) -> String {
     text.chars().take(MAX_MESSAGE).chain("...".chars()).collect()
 }
 
-/// A number of bytes, for people.
+/// Formats a number of bytes with a binary unit, such as `1.5 GiB`.
 #[must_use]
 pub(crate) fn bytes(count: i64) -> String {
     let mut value = count as f64;
@@ -21,12 +22,14 @@ pub(crate) fn bytes(count: i64) -> String {
         if value < 1024.0 {
             break;
         }
-        (value, unit) = (value / 1024.0, larger);
+        value /= 1024.0;
+        unit = larger;
     }
+
     if unit == "B" { format!("{count} B") } else { format!("{value:.1} {unit}") }
 }
 
-/// A time span, for people.
+/// Formats a duration with at most two units, such as `2h5m`.
 #[must_use]
 pub(crate) fn span(seconds: i64) -> String {
     match seconds {

@@ -1,5 +1,6 @@
-//! The intervals that decide how soon the operator acts. Timeouts are not among them: a test on a
-//! busy host needs those at their full length.
+//! The intervals that decide how soon the operator acts, with presets for production and for tests.
+//!
+//! Timeouts are not among them, because a test on a busy host needs those at their full length.
 
 use cretoai_roster::budget::LEAST_MS;
 use std::time::Duration;
@@ -15,8 +16,8 @@ pub struct Timing {
     pub reconcile: Duration,
     /// The interval at which an idle cluster's nodes are polled. Watches report pods sooner.
     pub poll_idle: Duration,
-    /// The least interval between status writes that only advance sequences. It is shorter than
-    /// [`Self::reconcile`], so that every periodic reconcile may write.
+    /// The minimum interval between status writes that only advance sequence numbers. It is shorter
+    /// than [`Self::reconcile`], so that every periodic reconcile may write.
     pub status_write: Duration,
     /// The interval at which unchanged credentials and certificates are checked.
     pub check_credentials: Duration,
@@ -31,7 +32,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// The values that ship.
+    /// The default values.
     pub const PRODUCTION: Self = Self {
         min_ready_ms: LEAST_MS,
         reconcile_changing: Duration::from_secs(2),

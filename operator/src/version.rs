@@ -8,7 +8,7 @@ use cretoai_crds::CretoClusterStatus;
 /// The major and the minor version of the previous release.
 const OLDEST_SUPPORTED: (u32, u32) = (0, 9);
 
-/// Whether a version in this comma-separated list is too old. Text that is no version is not.
+/// Returns true if a version in this comma-separated list is too old. Other text is ignored.
 pub(crate) fn is_too_old(versions: &str) -> bool {
     versions.split(',').any(|version| {
         let mut numbers = version.trim().split('.').map_while(|number| number.parse().ok());
@@ -31,7 +31,7 @@ pub(crate) fn of_nodes(status: &CretoClusterStatus) -> Option<&str> {
     version.as_deref()
 }
 
-/// Returns the message for that release, if it is too old.
+/// Returns the error message if the release that all nodes ran last is too old.
 pub(crate) fn too_old_nodes_message(status: &CretoClusterStatus) -> Option<String> {
     too_old_release_message(of_nodes(status)?)
 }

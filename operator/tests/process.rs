@@ -1,4 +1,5 @@
-//! The operator as a process of its own, with a log that nobody takes.
+//! Runs the operator binary with a log pipe that nobody reads, which must neither block it nor keep
+//! it from exiting.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,14 +16,14 @@ use std::{
     time::Duration,
 };
 
-/// An API server that nobody reaches. The operator warns of it every two seconds.
+/// A kubeconfig whose API server is unreachable. The operator logs a warning every two seconds.
 const KUBECONFIG: &str = "
 clusters: [{ name: away, cluster: { server: 'http://127.0.0.1:1' } }]
 contexts: [{ name: away, context: { cluster: away } }]
 current-context: away
 ";
 
-/// A process that ends with its test, whatever becomes of that.
+/// A child process that is killed when its test ends, even by a panic.
 struct Process(Child);
 
 impl Drop for Process {
@@ -34,8 +35,8 @@ impl Drop for Process {
     }
 }
 
-/// A pipe whose reader is gone, or reads nothing although the pipe is full.
-fn untaken(closed: bool) -> (Option<PipeReader>, PipeWriter) {
+/// Returns a pipe whose read end is `closed`, or else one that is full and is never read.
+fn unread_pipe(closed: bool) -> (Option<PipeReader>, PipeWriter) {
     let (reader, mut log) = pipe().unwrap();
     if closed {
         return (None, log);
@@ -44,8 +45,8 @@ fn untaken(closed: bool) -> (Option<PipeReader>, PipeWriter) {
     (Some(reader), log)
 }
 
-fn start(folder: &Path, listen: SocketAddr, log: PipeWriter) -> Process {
-    let kubeconfig = folder.join("kubeconfig");
+fn start(directory: &Path, listen: SocketAddr, log: PipeWriter) -> Process {
+    let kubeconfig = directory.join("kubeconfig");
     std::fs::write(&kubeconfig, KUBECONFIG).unwrap();
     let started = Command::new(env!("CARGO_BIN_EXE_cretoai-operator"))
         .args(["--node-image=none", &format!("--listen={listen}")])
@@ -57,46 +58,50 @@ fn start(folder: &Path, listen: SocketAddr, log: PipeWriter) -> Process {
     Process(started.unwrap())
 }
 
-/// An address that no other test process uses.
+/// Returns a loopback address that no other test process uses.
 fn address() -> SocketAddr {
     let pid = std::process::id();
     format!("127.{}.{}.250:8080", 64 + pid % 64, pid / 64 % 256).parse().unwrap()
 }
 
-/// The number of lines that the operator dropped, once it serves its metrics.
+/// Returns the number of log lines that the operator has dropped, once it serves its metrics.
 fn dropped(listen: SocketAddr) -> Option<u64> {
     let mut connection = TcpStream::connect(listen).ok()?;
     connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
     let mut metrics = String::new();
     connection.read_to_string(&mut metrics).ok()?;
+
     let name = "creto_operator_log_lines_dropped_total ";
     metrics.lines().find_map(|line| line.strip_prefix(name)?.parse().ok())
 }
 
 #[test]
 fn a_log_that_nobody_takes_neither_stops_nor_ends_the_operator() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let listen = address();
     for closed in [true, false] {
-        let (reader, log) = untaken(closed);
-        let mut operator = start(folder.path(), listen, log);
-        // A line that waits for an existing reader is not lost yet.
+        let (reader, log) = unread_pipe(closed);
+        let mut operator = start(directory.path(), listen, log);
+
+        // A line that waits for an existing reader is not dropped yet.
         while dropped(listen).is_none_or(|lines| closed && lines == 0) {
             assert_eq!(operator.0.try_wait().unwrap(), None, "closed: {closed}");
             thread::sleep(Duration::from_millis(20));
         }
+
         kill_process(Pid::from_child(&operator.0), Signal::TERM).unwrap();
         assert_eq!(operator.0.wait().unwrap().code(), Some(0), "closed: {closed}");
         drop(reader);
     }
 }
 
-/// Another operator begins only when this one has ended.
+/// A failed operator has to exit, because its replacement starts only then.
 #[test]
 fn an_operator_that_fails_ends_although_nobody_takes_the_reason() {
-    let folder = tempfile::tempdir().unwrap();
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (_reader, log) = untaken(false);
-    let mut operator = start(folder.path(), taken.local_addr().unwrap(), log);
+    let directory = tempfile::tempdir().unwrap();
+    let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (_reader, log) = unread_pipe(false);
+
+    let mut operator = start(directory.path(), occupied.local_addr().unwrap(), log);
     assert_eq!(operator.0.wait().unwrap().code(), Some(1));
 }

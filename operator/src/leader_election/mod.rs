@@ -1,8 +1,8 @@
-//! The lease: at most one operator acts.
+//! Leader election with a Kubernetes Lease, so that at most one operator reconciles.
 //!
-//! The rule that it keeps: a leader stops by its own clock before another may take the lease, and
-//! the lease of another counts by how long it has not changed here. The time that is written in it
-//! decides nothing, because the clock that wrote it may be wrong.
+//! A leader steps down by its own monotonic clock before another may acquire the lease. A candidate
+//! treats a lease as expired once it has itself seen it unchanged for the lease's duration. The
+//! timestamps in the lease decide nothing, because the clock that wrote them may be wrong.
 
 use crate::{clock::Clock, names::MANAGER};
 use k8s_openapi::{
@@ -18,24 +18,24 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};
 
-/// How long a lease may hold without a change, whatever its holder wrote into it.
+/// The longest that an unchanged lease is honoured, whatever duration its holder wrote into it.
 pub(crate) const LONGEST: Duration = Duration::from_secs(60);
 
-/// The times of a lease.
+/// The durations of leader election.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseTimings {
-    /// Others may take the lease after it did not change for this long.
+    /// Others may acquire the lease after it has not changed for this long.
     pub duration: Duration,
-    /// The holder stops this long after it asked for its last renewal that came through.
+    /// The leader steps down this long after it sent its last successful renewal.
     pub stop_after: Duration,
-    /// The holder renews it this often, and others look this often.
+    /// The interval at which the leader renews the lease, and candidates poll it.
     pub renew_every: Duration,
-    /// How long one request may take.
+    /// The timeout of one request.
     pub request: Duration,
 }
 
 impl LeaseTimings {
-    /// The shortest terms.
+    /// The timings of the shortest lease.
     pub const OPERATOR: Self = Self {
         duration: Duration::from_secs(15),
         stop_after: Duration::from_secs(10),
@@ -43,17 +43,17 @@ impl LeaseTimings {
         request: Duration::from_secs(3),
     };
 
-    /// The terms of a lease of this duration.
+    /// Scales the timings to a lease of this duration.
     #[must_use]
     pub fn for_duration(duration: Duration) -> Self {
         Self { duration, stop_after: duration * 2 / 3, request: duration / 5, ..Self::OPERATOR }
     }
 }
 
-/// Why a leader leads no more.
+/// The reason why a leader stepped down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeadershipLost {
-    /// Another one holds the lease.
+    /// Another operator holds the lease.
     #[error("another operator holds the lease")]
     HeldByOther,
     /// The API server did not confirm a renewal in time.
@@ -61,86 +61,90 @@ pub enum LeadershipLost {
     Unconfirmed,
 }
 
-/// A lease as it was first seen in its present form.
+/// The content of a lease, and when this process first saw that content.
 #[derive(Clone, Debug)]
-struct Seen {
+struct ObservedLease {
     spec: LeaseSpec,
     since: Instant,
 }
 
-/// One operator that wants to lead.
+/// An operator process that takes part in the election.
 #[derive(Clone, Debug)]
 pub struct Candidate {
     leases: Api<Lease>,
     identity: String,
-    terms: LeaseTimings,
-    /// Dates the lease for its readers. The terms run on the monotonic clock.
+    timings: LeaseTimings,
+    /// Supplies the timestamps in the lease, for its readers. Expiry uses the monotonic clock.
     clock: Clock,
 }
 
 impl Candidate {
-    /// A candidate for the lease among `leases`, under the name `identity`.
+    /// Creates a candidate that competes for the operator's lease under the name `identity`.
     #[must_use]
     pub const fn new(
         leases: Api<Lease>,
         identity: String,
-        terms: LeaseTimings,
+        timings: LeaseTimings,
         clock: Clock,
     ) -> Self {
-        Self { leases, identity, terms, clock }
+        Self { leases, identity, timings, clock }
     }
 
-    /// Waits until the lease is ours, or until `stop`. Returns the moment from which it counts.
+    /// Waits until the lease is acquired, and returns the instant from which it counts. Returns
+    /// `None` if `stop` completes first.
     pub async fn acquire_unless(&self, stop: impl Future<Output = ()>) -> Option<Instant> {
         tokio::select! {
             since = self.acquire() => Some(since),
             () = stop => {
-                // It may carry our name all the same: from before a restart of the container, or by
-                // a request that ended without its answer.
+                // The lease may carry our name anyway: from before a restart of the container, or
+                // from a request whose response was lost.
                 self.release().await;
                 None
             }
         }
     }
 
+    /// Retries until the lease is acquired, and returns when the successful attempt began.
     async fn acquire(&self) -> Instant {
         let mut seen = None;
         loop {
-            let asked = Instant::now();
-            match timeout(self.terms.request, self.attempt(&mut seen)).await {
-                Ok(Ok(true)) => return asked,
+            let sent_at = Instant::now();
+            match timeout(self.timings.request, self.attempt(&mut seen)).await {
+                Ok(Ok(true)) => return sent_at,
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => warn!(%error, "cannot use the lease {MANAGER}; retrying"),
                 Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
-            sleep(self.terms.renew_every).await;
+            sleep(self.timings.renew_every).await;
         }
     }
 
-    /// Renews the lease, which was ours from `since`, until that fails for too long.
+    /// Renews the lease, which was acquired at `since`, and returns once leadership is lost.
     pub async fn keep(&self, since: Instant) -> LeadershipLost {
         let mut renewed = since;
         loop {
-            let end = renewed + self.terms.stop_after;
-            sleep_until(end.min(Instant::now() + self.terms.renew_every)).await;
-            let asked = Instant::now();
-            match timeout_at(end.min(asked + self.terms.request), self.renew()).await {
-                Ok(Ok(Some(true))) => renewed = asked,
+            let end = renewed + self.timings.stop_after;
+            sleep_until(end.min(Instant::now() + self.timings.renew_every)).await;
+
+            let sent_at = Instant::now();
+            match timeout_at(end.min(sent_at + self.timings.request), self.renew()).await {
+                Ok(Ok(Some(true))) => renewed = sent_at,
                 Ok(Ok(Some(false))) => return LeadershipLost::HeldByOther,
-                // Somebody else wrote it: the next look tells.
+                // Another write came first. The next attempt shows who holds the lease.
                 Ok(Ok(None)) => {}
                 Ok(Err(error)) => warn!(%error, "the lease was not renewed; retrying"),
                 Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
-            if Instant::now() >= renewed + self.terms.stop_after {
+
+            if Instant::now() >= renewed + self.timings.stop_after {
                 return LeadershipLost::Unconfirmed;
             }
         }
     }
 
-    /// Gives the lease back if it is ours, so that the next leader need not wait for it.
+    /// Releases the lease if we hold it, so that the next leader need not wait for it to expire.
     pub async fn release(&self) {
-        let give_back = async {
+        let release = async {
             let Some(lease) = self.leases.get_opt(MANAGER).await? else { return Ok(false) };
             let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref());
             if holder != Some(self.identity.as_str()) {
@@ -148,7 +152,8 @@ impl Candidate {
             }
             self.write(&lease, json!({ "holderIdentity": "" })).await
         };
-        match timeout(self.terms.request, give_back).await {
+
+        match timeout(self.timings.request, release).await {
             Ok(Ok(true)) => info!("released the lease"),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => warn!(%error, "the lease was not released; it will expire"),
@@ -156,60 +161,70 @@ impl Candidate {
         }
     }
 
-    /// Whether the lease with this content may be taken.
-    fn free(&self, spec: &LeaseSpec, seen: &mut Option<Seen>, now: Instant) -> bool {
+    /// Returns true if a lease with this content may be acquired.
+    ///
+    /// That is the case if it has no holder, is ours, or has not changed for the longer of our
+    /// duration and its own. `seen` tracks since when it has not changed.
+    fn free(&self, spec: &LeaseSpec, seen: &mut Option<ObservedLease>, now: Instant) -> bool {
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
         if holder.is_empty() || holder == self.identity {
             return true;
         }
+
         let since = match seen {
             Some(seen) if seen.spec == *spec => seen.since,
             _ => {
-                *seen = Some(Seen { spec: spec.clone(), since: now });
+                *seen = Some(ObservedLease { spec: spec.clone(), since: now });
                 return false;
             }
         };
+
         let written = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let theirs = Duration::from_secs(written.unwrap_or_default()).min(LONGEST);
-        now.saturating_duration_since(since) >= self.terms.duration.max(theirs)
+        let their_duration = Duration::from_secs(written.unwrap_or_default()).min(LONGEST);
+        now.saturating_duration_since(since) >= self.timings.duration.max(their_duration)
     }
 
-    async fn attempt(&self, seen: &mut Option<Seen>) -> Result<bool, kube::Error> {
+    /// Makes one attempt to acquire the lease, and returns true if it succeeded.
+    async fn attempt(&self, seen: &mut Option<ObservedLease>) -> Result<bool, kube::Error> {
         let Some(lease) = self.leases.get_opt(MANAGER).await? else {
-            // Somebody deleted it, and its holder may act on for as long as it allowed.
+            // Somebody deleted the lease. Its holder may go on acting until it would have expired.
             let last = seen.as_ref().map(|seen| seen.spec.clone());
             if last.is_some_and(|last| !self.free(&last, seen, Instant::now())) {
                 return Ok(false);
             }
             return self.create().await;
         };
+
         let spec = lease.spec.clone().unwrap_or_default();
         if !self.free(&spec, seen, Instant::now()) {
             return Ok(false);
         }
+
         let now = MicroTime(self.clock.now());
-        let taken = json!({
+        let acquired = json!({
             "holderIdentity": self.identity,
-            "leaseDurationSeconds": self.terms.duration.as_secs().max(1),
+            "leaseDurationSeconds": self.timings.duration.as_secs().max(1),
             "acquireTime": now,
             "renewTime": now,
             "leaseTransitions": spec.lease_transitions.unwrap_or_default().saturating_add(1),
         });
-        self.write(&lease, taken).await
+        self.write(&lease, acquired).await
     }
 
+    /// Creates the lease with us as its holder. Returns false if it already exists.
     async fn create(&self) -> Result<bool, kube::Error> {
         let now = MicroTime(self.clock.now());
         let lease = Lease {
             metadata: ObjectMeta { name: Some(MANAGER.into()), ..ObjectMeta::default() },
             spec: Some(LeaseSpec {
                 holder_identity: Some(self.identity.clone()),
-                lease_duration_seconds: i32::try_from(self.terms.duration.as_secs().max(1)).ok(),
+                lease_duration_seconds: i32::try_from(self.timings.duration.as_secs().max(1)).ok(),
                 acquire_time: Some(now.clone()),
                 renew_time: Some(now),
                 ..LeaseSpec::default()
             }),
         };
+
         let parameters =
             PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
         match self.leases.create(&parameters, &lease).await {
@@ -219,21 +234,24 @@ impl Candidate {
         }
     }
 
-    /// Whether the lease is ours still, and renewed; nothing if another write came first.
+    /// Renews the lease. Returns `Some(false)` if another operator holds it, and `None` if another
+    /// write came first.
     async fn renew(&self) -> Result<Option<bool>, kube::Error> {
         let Some(lease) = self.leases.get_opt(MANAGER).await? else {
-            // Somebody deleted it, and nobody else may have it yet.
+            // Somebody deleted the lease, and no other operator may acquire it yet.
             return Ok(self.create().await?.then_some(true));
         };
+
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref());
         if holder != Some(self.identity.as_str()) {
             return Ok(Some(false));
         }
+
         let renewed = json!({ "renewTime": MicroTime(self.clock.now()) });
         Ok(self.write(&lease, renewed).await?.then_some(true))
     }
 
-    /// Changes `lease` if nobody else did since it was read.
+    /// Patches the spec of `lease`. Returns false if the lease has changed since it was read.
     async fn write(&self, lease: &Lease, spec: serde_json::Value) -> Result<bool, kube::Error> {
         let body = json!({
             "metadata": { "resourceVersion": lease.metadata.resource_version },

@@ -1,4 +1,7 @@
-//! The ConfigMap with `node.toml` and the gateway's pin.
+//! Renders the ConfigMap with the nodes' `node.toml` and the gateway's pin.
+//!
+//! The pin names the newest epoch, the period of one set of validators, that the operator has
+//! verified.
 
 use super::RenderParams;
 use crate::names::{API_PORT, CONTROL_PORT, METRICS_PORT, PEER_PORT};
@@ -12,32 +15,37 @@ use std::{fmt::Write as _, net::SocketAddr};
 /// be the quorum.
 pub(super) const QUORUM_THRESHOLD: f64 = 0.67;
 
-/// `node.toml`. The same for all pods: each knows its own name from its environment.
+/// Renders `node.toml`. All pods share it, and each takes its own name from its environment.
 pub(super) fn node_toml(params: &RenderParams<'_>) -> String {
-    text(params, &params.cluster.spec)
+    format_toml(params, &params.cluster.spec)
 }
 
-/// The hash on the pod template. The pods restart when it changes. Settings that a running node
-/// takes up (`taken_up` in `node/src/reload.rs`) enter the hash with their defaults, so that
-/// a change of them restarts no pod.
+/// Returns the hash on the pod template, whose change restarts the pods.
+///
+/// Settings that a running node reloads (see `node/src/reload.rs`) enter the hash with their
+/// defaults, so that a change of them restarts no pod.
 pub(super) fn hash_of_a_start(params: &RenderParams<'_>) -> Hash {
     let whole = config_hash(&node_toml(params));
-    // Nodes of earlier releases take up no changes. For them the hash covers the whole file, as it
-    // did in earlier operators.
+    // Nodes of earlier releases reload nothing. For them the hash covers the whole file, as it did
+    // in earlier operators.
     if !params.nodes_reload || params.running_config == Some(whole.to_string().as_str()) {
         return whole;
     }
+
     let mut spec = params.cluster.spec.clone();
     spec.tuning.log_level = LogLevel::default();
     spec.consensus.max_pending_vertices = Consensus::default().max_pending_vertices;
     spec.monitoring.traces = None;
     spec.storage.records = None;
-    config_hash(&text(params, &spec))
+    config_hash(&format_toml(params, &spec))
 }
 
-fn text(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
+/// Formats `node.toml` with the settings of `spec`, which may differ from the cluster's own.
+fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
     let names = &params.cluster.names;
-    let (consensus, tuning) = (&spec.consensus, &spec.tuning);
+    let consensus = &spec.consensus;
+    let tuning = &spec.tuning;
+
     // `dns4` resolves a name to IPv4 addresses only.
     let dns = if params.settings.listen_ip.is_ipv6() { "dns" } else { "dns4" };
     let mut peers = String::new();
@@ -51,27 +59,32 @@ fn text(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
         )
         .unwrap_or_default();
     }
-    // The spec names only some nodes of other owners. These tell the addresses of all the others.
+    // The spec names only some nodes of other owners, which then supply the addresses of the rest.
     for peer in spec.members.iter().flat_map(|members| &members.peers) {
         writeln!(peers, "    \"{peer}\",").unwrap_or_default();
     }
-    // Older nodes do not know this section, so it is there only where it is asked for.
+
+    // Older nodes do not know this section, so it is written only if the spec asks for it.
     let traces = spec.monitoring.traces.as_ref();
     let traces = traces.map(|Traces { endpoint, one_in }| {
         format!("\n[traces]\nendpoint = \"{endpoint}\"\none_in = {one_in}\n")
     });
-    // The first backup of a restored chain reads all records of the chain before it, which are old.
+
+    // Pruning of old records may have to pause. For example, the first backup of a restored chain
+    // reads all records of the chain before it, which are old.
     let status = &params.cluster.status;
-    let unsaved = (spec.bootstrap.is_some() || status.restored.is_some())
+    let awaits_first_backup = (spec.bootstrap.is_some() || status.restored.is_some())
         && spec.backup.is_some()
         && status.last_backup.is_none();
     let mut records = String::new();
-    let is_guarded = params.cluster.requires_archived();
-    let is_paused = if is_guarded { !params.cluster.runs_supported_image() } else { unsaved };
+    let require_archived = params.cluster.requires_archived();
+    let is_paused =
+        if require_archived { !params.cluster.runs_supported_image() } else { awaits_first_backup };
     let is_paused = is_paused || params.cluster.has_unsaved_key();
-    if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
-        writeln!(records, "require_archived = {is_guarded}").unwrap_or_default();
-        let limits = [("retention_hours", kept.max_age_hours), ("retention_mb", kept.max_size_mb)];
+    if let Some(retention) = spec.storage.records.as_ref().filter(|_| !is_paused) {
+        writeln!(records, "require_archived = {require_archived}").unwrap_or_default();
+        let limits =
+            [("retention_hours", retention.max_age_hours), ("retention_mb", retention.max_size_mb)];
         for (key, limit) in limits {
             if let Some(limit) = limit {
                 writeln!(records, "{key} = {limit}").unwrap_or_default();
@@ -79,18 +92,21 @@ fn text(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
         }
     }
     let has_limit = spec.storage.records.is_some() && params.cluster.limits_records();
-    if is_guarded && is_paused && has_limit {
+    if require_archived && is_paused && has_limit {
         // A century prunes nothing. Without any limit, a node that is behind would refuse the
         // snapshot that it needs, and the rollout would never end.
         records.push_str("retention_hours = 876000\n");
     }
+
     let pacing = consensus.max_decisions_per_second;
     let pacing = pacing.map(|limit| format!("max_decisions_per_second = {limit}\n"));
     let members = spec.members.as_ref().map(|members| {
         let address = members.address.as_ref();
-        let nat = address.map(|at| format!("\n[network.nat]\nexternal_address = \"{at}\"\n"));
+        let nat =
+            address.map(|address| format!("\n[network.nat]\nexternal_address = \"{address}\"\n"));
         format!("discovery = \"members\"\n{}", nat.unwrap_or_default())
     });
+
     format!(
         r#"# Made by creto-operator from the CretoCluster {cluster}. Edits are put back: change the CretoCluster.
 [node]
@@ -145,6 +161,7 @@ pub(super) fn config_map(params: &RenderParams<'_>) -> ConfigMap {
         API_PORT, 8080,
         "node.toml has no key for the client port: the node always listens there"
     );
+
     // The gateway needs the file to start. An empty one means no pin.
     let pin = params.gateway_pin.map(|pin| pin.to_string()).unwrap_or_default();
     let files = [("node.toml".to_string(), node_toml(params))];

@@ -1,5 +1,8 @@
-//! The gateway's objects: Deployment, PodDisruptionBudget and NetworkPolicy. They are there unless
-//! the gateway is disabled.
+//! Renders the gateway's objects, and reads its state from the live ones.
+//!
+//! The gateway is the HTTP server between clients and validators. Unless it is disabled, it has a
+//! Deployment, a PodDisruptionBudget and a NetworkPolicy, which [`objects`] renders. The plan and
+//! the status call the functions that take `live`, the objects that this reconcile has observed.
 
 use super::{
     Key, Kind, Owner, RenderParams, owner_of,
@@ -40,46 +43,47 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 /// The label `app.kubernetes.io/name` of the gateway's pods.
 const GATEWAY: &str = "cretoai-api";
-/// The gateway serves on for 5 s after it was told to stop, and has 10 s for requests at work.
-const STOP_SECONDS: i64 = 30;
+/// The gateway keeps serving for 5 s after the signal to stop, and then has 10 s for open requests.
+const GRACE_PERIOD_SECONDS: i64 = 30;
 /// The variable that admits callers without a token.
 const ANONYMOUS: &str = "CRETO_ANONYMOUS";
-/// The variable that refuses writes. Its value is the command that ends that.
+/// The variable that makes the gateway refuse writes. Its value is the command that lifts that.
 const UNSAVED_KEY: &str = "CRETO_UNSAVED_KEY";
-/// Kubernetes gives pods this time during a rollout. After one it waits for ever.
+/// How long pods may be unavailable before the gateway counts as stalled. Kubernetes applies this
+/// deadline during a rollout, but waits for ever after one.
 const PROGRESS_DEADLINE_MS: u64 = 600_000;
 
-/// Why the gateway does not serve clients as the spec asks.
+/// The reason why the gateway does not serve clients as the spec asks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GatewayNotReady {
-    /// The sentence for people.
+    /// The message for the user.
     pub message: String,
     /// Whether Kubernetes has given up waiting for its pods, or has lacked some for long.
     pub stalls: bool,
-    /// Whether clients are led to the gateway, and no pod of it is ready.
+    /// Whether the client Service selects the gateway, and none of its pods is ready.
     pub is_closed: bool,
-    /// The API server's rejection of its pods.
+    /// The API server's rejection of the gateway's pods.
     pub rejection: Option<Rejection>,
 }
 
-/// The labels that select the gateway's pods.
+/// Returns the labels that select the gateway's pods.
 pub(crate) fn selector(names: &Names) -> BTreeMap<String, String> {
     let labels = [("app.kubernetes.io/name", GATEWAY), (CLUSTER, names.cluster.as_str())];
     labels.into_iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-/// The narrower selector of the Service and the PodDisruptionBudget.
+/// Returns the narrower selector of the Service and the PodDisruptionBudget.
 pub(crate) fn managed_selector(names: &Names) -> BTreeMap<String, String> {
     names.retained_labels().into_iter().chain(selector(names)).collect()
 }
 
-/// How many pods the gateway has.
+/// Returns the number of the gateway's pods.
 #[must_use]
 pub fn pods(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> usize {
-    usize::try_from(number(live, cluster, "/status/replicas")).unwrap_or_default()
+    usize::try_from(deployment_number(live, cluster, "/status/replicas")).unwrap_or_default()
 }
 
-/// The keys of the objects that only a gateway needs.
+/// Returns the keys of the objects that only a gateway needs.
 #[must_use]
 pub fn keys(cluster: &Cluster) -> [Key; 3] {
     [
@@ -89,28 +93,29 @@ pub fn keys(cluster: &Cluster) -> [Key; 3] {
     ]
 }
 
-/// The live Deployment, unless it is somebody else's.
+/// Returns the live Deployment, unless it has a foreign owner.
 fn live_deployment<'a>(cluster: &Cluster, live: &'a BTreeMap<Key, Value>) -> Option<&'a Value> {
     let [deployment, ..] = keys(cluster);
     live.get(&deployment).filter(|live| owner_of(live, cluster) != Owner::Foreign)
 }
 
-fn number(live: &BTreeMap<Key, Value>, cluster: &Cluster, pointer: &str) -> i64 {
+/// Returns the number at the JSON `pointer` in the live Deployment, or 0.
+fn deployment_number(live: &BTreeMap<Key, Value>, cluster: &Cluster, pointer: &str) -> i64 {
     let number = live_deployment(cluster, live).and_then(|live| live.pointer(pointer)?.as_i64());
     number.unwrap_or_default()
 }
 
-/// The keys of the objects on the way of clients to a gateway.
+/// Returns the keys of the objects through which clients reach the gateway.
 #[must_use]
 pub fn client_path_keys(cluster: &Cluster) -> Vec<Key> {
     let names = &cluster.names;
-    let mut way = keys(cluster).to_vec();
-    way.push(Key { kind: Kind::Service, name: names.api() });
-    way.push(Key { kind: Kind::NetworkPolicy, name: names.network_policy("api") });
-    way
+    let mut path = keys(cluster).to_vec();
+    path.push(Key { kind: Kind::Service, name: names.api() });
+    path.push(Key { kind: Kind::NetworkPolicy, name: names.network_policy("api") });
+    path
 }
 
-/// Whether the Service for clients leads to the gateway.
+/// Returns true if the client Service selects the gateway's pods.
 #[must_use]
 pub fn service_selects_it(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let service = live.get(&Key { kind: Kind::Service, name: cluster.names.api() });
@@ -120,39 +125,43 @@ pub fn service_selects_it(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> boo
     ours.iter().any(|ours| selector == Some(&json!(ours)))
 }
 
-/// Whether all pods of the gateway were made with this key.
+/// Returns true if all pods of the gateway were started with the key of this fingerprint.
 #[must_use]
 pub fn has(cluster: &Cluster, live: &BTreeMap<Key, Value>, key: Hash) -> bool {
     let annotations = live_deployment(cluster, live)
         .and_then(|live| live.pointer("/spec/template/metadata/annotations"));
-    let made_with = annotations.and_then(|all| all.get(GATEWAY_KEY)?.as_str());
-    made_with.is_some_and(|made_with| made_with == key.to_string()) && is_rolled_out(cluster, live)
+    let fingerprint = annotations.and_then(|annotations| annotations.get(GATEWAY_KEY)?.as_str());
+    fingerprint.is_some_and(|fingerprint| fingerprint == key.to_string())
+        && is_rolled_out(cluster, live)
 }
 
-/// The default image that the gateway was given last, unless the gateway needs a repair.
+/// Returns the default image that the gateway was last given, unless the gateway is stalled or has
+/// no ready pod.
 #[must_use]
 pub fn working_image<'a>(cluster: &Cluster, live: &'a BTreeMap<Key, Value>) -> Option<&'a str> {
     let deployment = live_deployment(cluster, live)?;
     let mut conditions = deployment["status"]["conditions"].as_array().into_iter().flatten();
-    let is_stalled = conditions.any(|one| one["type"] == "Progressing" && one["status"] == "False");
-    if is_stalled || number(live, cluster, "/status/readyReplicas") == 0 {
+    let is_stalled = conditions
+        .any(|condition| condition["type"] == "Progressing" && condition["status"] == "False");
+    if is_stalled || deployment_number(live, cluster, "/status/readyReplicas") == 0 {
         return None;
     }
+
     deployment["metadata"]["annotations"][DEFAULT_IMAGE].as_str().or_else(|| {
         let containers = deployment.pointer("/spec/template/spec/containers")?.as_array()?;
         containers.iter().find(|container| container["name"] == "api")?["image"].as_str()
     })
 }
 
-/// Whether all pods of the gateway are of its newest template.
+/// Returns true if all pods of the gateway have its newest template.
 fn is_rolled_out(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
-    let count = |pointer: &str| number(live, cluster, pointer);
+    let count = |pointer: &str| deployment_number(live, cluster, pointer);
     count("/status/observedGeneration") >= count("/metadata/generation")
         && count("/status/updatedReplicas") > 0
         && count("/status/updatedReplicas") == count("/status/replicas")
 }
 
-/// Whether the Service for clients leads to the gateway, and all pods of it ask for tokens.
+/// Returns true if the client Service selects the gateway, and all of its pods require tokens.
 #[must_use]
 pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let volumes =
@@ -164,7 +173,7 @@ pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
         && service_selects_it(cluster, live)
 }
 
-/// Whether the newest pod template refuses writes for an unsaved backup key.
+/// Returns true if the newest pod template refuses writes because the backup key is not saved.
 #[must_use]
 pub fn holds_writes(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     has_variable(cluster, live, UNSAVED_KEY)
@@ -178,7 +187,7 @@ fn has_variable(cluster: &Cluster, live: &BTreeMap<Key, Value>, name: &str) -> b
     lists.flatten().any(|variable| variable["name"] == name)
 }
 
-/// Whether the type of the Service for clients lets them in from outside.
+/// Returns true if the type of the client Service makes it reachable from outside of Kubernetes.
 #[must_use]
 pub fn is_exposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let service = live.get(&Key { kind: Kind::Service, name: cluster.names.api() });
@@ -186,12 +195,13 @@ pub fn is_exposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     kind.is_some_and(|kind| kind != ServiceType::ClusterIP.as_str())
 }
 
-/// Why the Service for clients does not let them in from outside yet, although the spec asks for
-/// it. Once the Service does, it goes on while pods are replaced.
+/// Returns why the client Service is not exposed yet, although the spec asks for that.
+///
+/// Once it is exposed, it stays so while pods are replaced.
 #[must_use]
 pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<String> {
-    let asked = cluster.spec.api.as_ref()?.service.kind != ServiceType::ClusterIP;
-    let waits = asked && !is_exposed(cluster, live) && !is_guarded(cluster, live);
+    let is_requested = cluster.spec.api.as_ref()?.service.kind != ServiceType::ClusterIP;
+    let waits = is_requested && !is_exposed(cluster, live) && !is_guarded(cluster, live);
     waits.then(|| {
         format!(
             "Service {} stays ClusterIP until all pods of the gateway require tokens; they need \
@@ -201,36 +211,39 @@ pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<Strin
     })
 }
 
-/// Whether clients are to be led to the gateway: once a pod of it is ready, and from then on while
-/// there is to be one. A cluster that authenticates waits for that only if its nodes have clients.
+/// Returns true if the client Service should select the gateway instead of the nodes.
+///
+/// That is so once a gateway pod is ready, and from then on while the spec has a gateway. A cluster
+/// that authenticates waits for a ready pod only if its nodes already have clients.
 #[must_use]
 pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let has_clients = cluster.status.bootstrapped
         && live.contains_key(&Key { kind: Kind::Service, name: cluster.names.api() });
     cluster.spec.api.is_some()
         && ((cluster.closes_nodes() && !has_clients)
-            || number(live, cluster, "/status/readyReplicas") > 0
+            || deployment_number(live, cluster, "/status/readyReplicas") > 0
             || service_selects_it(cluster, live))
 }
 
-/// The gateway's pods, for the status.
+/// Returns the desired and ready pods for the status, or `None` if the spec has no gateway.
 #[must_use]
 pub fn status(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<GatewayStatus> {
-    let ready = number(live, cluster, "/status/readyReplicas");
+    let ready = deployment_number(live, cluster, "/status/readyReplicas");
     let replicas = cluster.spec.api.as_ref()?.replicas;
     let replicas = if cluster.refuses_clients() { 0 } else { replicas };
     Some(GatewayStatus { replicas, ready: i32::try_from(ready).unwrap_or(i32::MAX) })
 }
 
-/// Whether all pods that the spec asks for are ready and have the newest template.
+/// Returns true if all pods that the spec asks for are ready and have the newest template.
 #[must_use]
 pub fn is_settled(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     status(cluster, live)
         .is_none_or(|pods| pods.ready >= pods.replicas && is_rolled_out(cluster, live))
 }
 
-/// Why the gateway does not serve clients as the spec asks, if it does not. `pod_failure` is what
-/// Kubernetes tells of one of its pods.
+/// Returns why the gateway does not serve clients as the spec asks, or `None` if it does.
+///
+/// `pod_failure` is what Kubernetes reports about one of its pods.
 #[must_use]
 pub fn unready(
     cluster: &Cluster,
@@ -242,39 +255,42 @@ pub fn unready(
     if is_settled(cluster, live) {
         return None;
     }
+
     let conditions = live_deployment(cluster, live)
         .and_then(|live| live.pointer("/status/conditions")?.as_array());
     let find = |kind: &str, status: &str| {
         let mut conditions = conditions.into_iter().flatten();
-        conditions.find(|one| one["type"] == kind && one["status"] == status)
+        conditions.find(|condition| condition["type"] == kind && condition["status"] == status)
     };
-    let lasts = |condition: &Value| {
+    let is_past_deadline = |condition: &Value| {
         let since = condition["lastTransitionTime"].as_str()?.parse::<Timestamp>().ok()?;
         let since_ms = u64::try_from(since.as_millisecond()).ok()?;
         Some(now_ms.saturating_sub(since_ms) >= PROGRESS_DEADLINE_MS)
     };
-    let lacks_pods = find("Available", "False").and_then(lasts) == Some(true);
+    let lacks_pods = find("Available", "False").and_then(is_past_deadline) == Some(true);
+
     let failure = find("ReplicaFailure", "True").and_then(|failure| failure["message"].as_str());
-    let failure = failure.map(|why| Failure::of_creation("the pod", why));
-    let rejection = failure.clone().and_then(|it| it.context("the gateway").rejection());
+    let failure = failure.map(|message| Failure::of_creation("the pod", message));
+    let rejection = failure.clone().and_then(|failure| failure.context("the gateway").rejection());
     let cause = pod_failure
-        .or(failure.as_ref().map(|it| it.message.as_str()))
-        .map(|why| format!(": {why}"))
+        .or(failure.as_ref().map(|failure| failure.message.as_str()))
+        .map(|cause| format!(": {cause}"))
         .unwrap_or_default();
-    let what = if ready < replicas {
+
+    let summary = if ready < replicas {
         format!("{ready} of {replicas} pods of the gateway are ready")
     } else {
         "pods of the gateway still run an older template".to_string()
     };
     Some(GatewayNotReady {
-        message: format!("{what}{cause}"),
+        message: format!("{summary}{cause}"),
         stalls: lacks_pods || rejection.is_some() || find("Progressing", "False").is_some(),
         is_closed: ready == 0 && service_selects_it(cluster, live),
         rejection,
     })
 }
 
-/// The objects, if the cluster has a gateway with a key, and a chain that it can follow.
+/// Renders the gateway's objects, if the cluster has a gateway, its key, and a chain to follow.
 pub(super) fn objects(params: &RenderParams<'_>) -> Vec<(Kind, Value)> {
     let (Some(gateway), Some(key)) = (params.gateway(), params.gateway_key) else {
         return Vec::new();
@@ -292,13 +308,13 @@ fn metadata(params: &RenderParams<'_>, name: &str) -> ObjectMeta {
     metadata
 }
 
-/// A pod is replaced only after another one is ready.
+/// Renders the Deployment. A rollout removes a pod only after its replacement is ready.
 fn deployment(params: &RenderParams<'_>, gateway: &Gateway, key: Hash) -> Deployment {
     let names = &params.cluster.names;
     let mut labels = names.labels();
     labels.extend(selector(names));
     let pod = PodSpec {
-        termination_grace_period_seconds: Some(STOP_SECONDS),
+        termination_grace_period_seconds: Some(GRACE_PERIOD_SECONDS),
         containers: vec![container(params, gateway)],
         volumes: Some(volumes(params, gateway)),
         topology_spread_constraints: Some(spread(&selector(names))),
@@ -307,6 +323,7 @@ fn deployment(params: &RenderParams<'_>, gateway: &Gateway, key: Hash) -> Deploy
     let mut template =
         pod::template(params.cluster, params.settings, Workload::Gateway, labels, pod);
     pod::annotate(&mut template, GATEWAY_KEY, key);
+
     let mut metadata = metadata(params, &names.api());
     if gateway.image.is_none() && !params.cluster.spec.maintenance_windows.is_empty() {
         let image = params.default_gateway_image().into();
@@ -331,7 +348,7 @@ fn deployment(params: &RenderParams<'_>, gateway: &Gateway, key: Hash) -> Deploy
     }
 }
 
-/// A volume with one key of a ConfigMap, in a file that has the volume's name.
+/// Returns a volume with one key of a ConfigMap, in a file that has the volume's name.
 fn config_map_volume(name: &str, config_map: String, key: String) -> Volume {
     Volume {
         name: name.into(),
@@ -384,37 +401,44 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_LISTEN", listen(API_PORT)));
         env.push(variable("CRETO_METRICS_LISTEN", listen(METRICS_PORT)));
     }
+
     if gateway.tls.is_some() {
         env.push(variable("CRETO_TLS_CERTIFICATE", "/etc/cretoai/tls/tls.crt"));
         env.push(variable("CRETO_TLS_KEY", "/etc/cretoai/tls/tls.key"));
     } else {
         env.push(variable("CRETO_PLAIN_HTTP", "true"));
     }
+
     if gateway.admits_anonymous() {
         env.push(variable(ANONYMOUS, "true"));
     }
     if params.cluster.holds_writes() {
         env.push(variable(UNSAVED_KEY, params.cluster.save_command()));
     }
+
     // Older images ignore the second variable, so the first one is always set.
-    let tokens = gateway.tokens.iter().map(|it| format!("/etc/cretoai/tokens/{}", it.key));
+    let tokens = gateway.tokens.iter().map(|tokens| format!("/etc/cretoai/tokens/{}", tokens.key));
     let clients = gateway.clients.iter().map(|_| format!("/etc/cretoai/clients/{TOKENS_KEY}"));
     let files = ["CRETO_TOKENS", "CRETO_EXTRA_TOKENS"].into_iter().zip(tokens.chain(clients));
     env.extend(files.map(|(name, file)| variable(name, file)));
+
     if let Some(rate) = gateway.requests_per_second {
         env.push(variable("CRETO_REQUESTS_PER_SECOND", rate.to_string()));
     }
     if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
-    let continuous = params.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+
+    // The archiver serves the anchors, which are chain hashes that witnesses have cosigned, and the
+    // successors, which are restored chains that have taken over from this one.
+    let continuous = params.cluster.continuous();
     let archiver = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
-    if continuous.is_some_and(|it| it.anchoring.is_some()) {
+    if continuous.is_some_and(|continuous| continuous.anchoring.is_some()) {
         env.push(variable("CRETO_ANCHOR_LOG", archiver.clone()));
     }
     if let Some(backup) = params.cluster.spec.backup.as_ref().filter(|_| params.cluster.fences()) {
         env.push(variable("CRETO_FENCE", archiver));
-        // A gateway that restarts while the bucket fails learns of them in no other way.
+        // A gateway that restarts while the bucket is down has no other source for the successors.
         let successors = params.cluster.status.successors.iter().filter(|next| next.authentic);
         let mut successors = Vec::from_iter(successors.map(|next| next.chain_id.as_str()));
         successors.sort_unstable();
@@ -430,8 +454,10 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_HISTORY", url));
         env.push(variable("CRETO_HISTORY_KEY", format!("/etc/cretoai/history/{SEED_KEY}")));
     }
+
     env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));
+
     let mounts = volumes(params, gateway);
     let mounts = mounts.iter().map(|volume| {
         let path = format!("/etc/cretoai/{}", volume.name);
@@ -458,6 +484,7 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
     }
 }
 
+/// Converts an entry of `spec.api.env`.
 fn user_variable(variable: &GatewayEnv) -> EnvVar {
     let value_from = variable.value_from.clone().map(|source| EnvVarSource {
         secret_key_ref: source.secret_key_ref.map(|EnvKey { name, key }| SecretKeySelector {
@@ -480,13 +507,13 @@ fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
     one_at_a_time(metadata(params, &names.api()), managed_selector(names))
 }
 
-/// Clients may come from anywhere that the Service lets them, and Prometheus from the Kubernetes
-/// cluster.
+/// Renders the policy that admits clients from anywhere that the Service allows, and Prometheus
+/// from within the Kubernetes cluster.
 fn network_policy(params: &RenderParams<'_>) -> NetworkPolicy {
     let names = &params.cluster.names;
-    let ways = vec![
+    let rules = vec![
         ingress_rule(None, API_PORT, "TCP"),
         ingress_rule(Some(all_pods()), METRICS_PORT, "TCP"),
     ];
-    policy(metadata(params, &names.network_policy("gateway")), selector(names), ways)
+    policy(metadata(params, &names.network_policy("gateway")), selector(names), rules)
 }

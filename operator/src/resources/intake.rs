@@ -1,43 +1,56 @@
-//! The gateway's settings for the intake. They are environment variables, not flags, so that an
-//! older gateway image ignores them and still starts.
+//! Renders the gateway's settings for the intake, its endpoint for log shippers.
+//!
+//! They are environment variables, not flags, so that an older gateway image ignores them and still
+//! starts. A list has one item per line.
 
 use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
+/// The variable with the mode of `spec.api.accessRecord`.
 pub(crate) const ACCESS_RECORD: &str = "CRETO_ACCESS_RECORD";
+/// The variable with the topics that have `digestOnly`.
 pub(crate) const DIGEST_TOPICS: &str = "CRETO_INTAKE_DIGEST_TOPICS";
 
+/// Formats the linger time of `topic`, unless it has none.
 fn linger(topic: &IntakeTopic) -> Option<String> {
     topic.linger_ms.filter(|ms| *ms > 0).map(|ms| format!("{}={ms}ms", topic.name))
 }
 
+/// Returns the variables for the intake settings of `gateway`, and omits the empty ones.
 pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let topics = gateway.intake.as_ref().map_or(&[][..], |intake| &intake.topics);
     let list = |item: fn(&IntakeTopic) -> Option<String>| {
         topics.iter().filter_map(item).collect::<Vec<_>>().join("\n")
     };
-    let fields = topics.iter().flat_map(|it| {
-        it.fields().map(|(field, pointer)| format!("{}={field}:{pointer}", it.name))
+    let fields = topics.iter().flat_map(|topic| {
+        topic.fields().map(|(field, pointer)| format!("{}={field}:{pointer}", topic.name))
     });
     let senders = gateway.intake.iter().flat_map(|intake| &intake.senders);
-    let intervals = senders.map(|it| format!("{}={}", it.name, it.expected_interval));
+    let intervals = senders.map(|sender| format!("{}={}", sender.name, sender.expected_interval));
     let record = gateway.access_record.map_or("", |mode| match mode {
         AccessRecord::Required => "required",
         AccessRecord::BestEffort => "bestEffort",
         AccessRecord::Off => "",
     });
     let profiles = gateway.intake.as_ref().and_then(|intake| intake.profiles.as_deref());
+
     let values = [
         ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
         (ACCESS_RECORD, record.to_owned()),
-        ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
-        ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
-        (DIGEST_TOPICS, list(|it| it.digest_only?.then(|| it.name.clone()))),
+        ("CRETO_INTAKE_TOPICS", list(|topic| Some(topic.name.clone()))),
+        (
+            "CRETO_INTAKE_SUBJECTS",
+            list(|topic| Some(format!("{}={}", topic.name, topic.subject.as_ref()?))),
+        ),
+        (DIGEST_TOPICS, list(|topic| topic.digest_only?.then(|| topic.name.clone()))),
         (
             "CRETO_INTAKE_CLEAR_TOPICS",
             list(|topic| (!topic.digest_only?).then(|| topic.name.clone())),
         ),
-        ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
+        (
+            "CRETO_INTAKE_EVENTS",
+            list(|topic| Some(format!("{}={}", topic.name, topic.events.as_ref()?))),
+        ),
         ("CRETO_INTAKE_LINGER", list(linger)),
         ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),
         ("CRETO_INTAKE_EXPECTED_INTERVALS", intervals.collect::<Vec<_>>().join("\n")),
@@ -52,6 +65,7 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
             value_from: None,
         })
     };
+
     let salt = gateway.intake.as_ref().and_then(|intake| intake.salt_secret_ref.clone());
     let salt = salt.map(|salt| {
         let secret = SecretKeySelector { name: salt.name, key: salt.key, optional: None };
@@ -129,7 +143,10 @@ mod tests {
     #[test]
     fn intake_rules_become_variables_and_the_salt_stays_in_its_secret() {
         let salt = json!({ "name": "intake", "key": "salt" });
-        let topics = json!([{ "name": "a", "subject": "/id", "digestOnly": false }, { "name": "b", "digestOnly": true }]);
+        let topics = json!([
+            { "name": "a", "subject": "/id", "digestOnly": false },
+            { "name": "b", "digestOnly": true },
+        ]);
         let api =
             json!({ "accessLog": true, "intake": { "topics": topics, "saltSecretRef": salt } });
         let expected = json!([

@@ -1,4 +1,7 @@
-//! The kinds and names of a cluster's objects.
+//! Identifies the Kubernetes objects of a cluster by kind and name.
+//!
+//! A reconcile keeps the desired and the live objects as JSON under such a [`Key`], so that it can
+//! compare and apply all kinds alike.
 
 use cretoai_crds::CretoBackup;
 use k8s_openapi::api::{
@@ -13,10 +16,11 @@ use kube::api::ApiResource;
 
 /// The API of the Prometheus Operator.
 pub const MONITORING_API: &str = "monitoring.coreos.com/v1";
-/// The API of the platform's Gateways.
+/// The Kubernetes Gateway API, which is unrelated to a cluster's own gateway.
 pub const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
 
-/// The kinds that we apply.
+/// The kinds of objects that the operator writes. Their order is the order in which they are
+/// applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// The pods' identity.
@@ -27,7 +31,7 @@ pub enum Kind {
     Service,
     /// The allowed connections between pods.
     NetworkPolicy,
-    /// The pods that a drain has to leave.
+    /// The pods that must remain during a drain.
     PodDisruptionBudget,
     /// The nodes that Prometheus scrapes.
     ServiceMonitor,
@@ -35,15 +39,15 @@ pub enum Kind {
     PodMonitor,
     /// The alerts of Prometheus.
     PrometheusRule,
-    /// The way from the platform's Gateways to the Service for clients.
+    /// The route from the platform's Gateways to the Service for clients.
     HTTPRoute,
     /// The pods and their volumes.
     StatefulSet,
     /// The gateway's pods.
     Deployment,
-    /// The right to ask for backups.
+    /// The permission to request backups.
     Role,
-    /// Gives that right to the schedule's pods.
+    /// Grants that permission to the pods of the backup schedule.
     RoleBinding,
     /// The schedule of backups.
     CronJob,
@@ -60,7 +64,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The API of a kind that is not Kubernetes' own.
+    /// Returns the API version of a kind that comes from a third party's CRD.
     #[must_use]
     pub const fn optional_api(self) -> Option<&'static str> {
         match self {
@@ -70,14 +74,17 @@ impl Kind {
         }
     }
 
-    /// Whether the chain does without it: the API server may lack this kind, the spec may not ask
-    /// for it, and somebody else's object of the name is no reason to stop.
+    /// Returns true if the chain runs without an object of this kind.
+    ///
+    /// The API server may lack the kind, the spec may not ask for it, and a foreign object of the
+    /// same name is no reason to stop.
     #[must_use]
     pub const fn is_optional(self) -> bool {
         self.optional_api().is_some()
     }
 
-    /// Whether a pod that is replaced now would be made from, or guarded by, an object of this kind.
+    /// Returns true if a replacement pod would be created from, or guarded by, an object of this
+    /// kind.
     #[must_use]
     pub const fn precedes_replacement(self) -> bool {
         matches!(
@@ -86,7 +93,7 @@ impl Kind {
         )
     }
 
-    /// How the API server calls it.
+    /// Returns the group, version and plural name under which the API server serves this kind.
     #[must_use]
     pub fn resource(self) -> ApiResource {
         match self {
@@ -95,10 +102,14 @@ impl Kind {
             Self::Service => ApiResource::erase::<Service>(&()),
             Self::NetworkPolicy => ApiResource::erase::<NetworkPolicy>(&()),
             Self::PodDisruptionBudget => ApiResource::erase::<PodDisruptionBudget>(&()),
-            Self::ServiceMonitor => of(MONITORING_API, "ServiceMonitor", "servicemonitors"),
-            Self::PodMonitor => of(MONITORING_API, "PodMonitor", "podmonitors"),
-            Self::PrometheusRule => of(MONITORING_API, "PrometheusRule", "prometheusrules"),
-            Self::HTTPRoute => of(GATEWAY_API, "HTTPRoute", "httproutes"),
+            Self::ServiceMonitor => {
+                custom_resource(MONITORING_API, "ServiceMonitor", "servicemonitors")
+            }
+            Self::PodMonitor => custom_resource(MONITORING_API, "PodMonitor", "podmonitors"),
+            Self::PrometheusRule => {
+                custom_resource(MONITORING_API, "PrometheusRule", "prometheusrules")
+            }
+            Self::HTTPRoute => custom_resource(GATEWAY_API, "HTTPRoute", "httproutes"),
             Self::StatefulSet => ApiResource::erase::<StatefulSet>(&()),
             Self::Deployment => ApiResource::erase::<Deployment>(&()),
             Self::Role => ApiResource::erase::<Role>(&()),
@@ -113,12 +124,12 @@ impl Kind {
     }
 }
 
-/// Kind and name of an object.
+/// Identifies an object within the cluster's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    /// Its kind.
+    /// The object's kind.
     pub kind: Kind,
-    /// Its name.
+    /// The object's name.
     pub name: String,
 }
 
@@ -128,7 +139,7 @@ impl std::fmt::Display for Key {
     }
 }
 
-fn of(api: &str, kind: &str, plural: &str) -> ApiResource {
+fn custom_resource(api: &str, kind: &str, plural: &str) -> ApiResource {
     let (group, version) = api.split_once('/').unwrap_or_default();
     ApiResource {
         group: group.into(),

@@ -1,4 +1,5 @@
-//! The metadata of every object and template that the operator creates.
+//! Renders the metadata of every object and template that the operator creates, so that all of them
+//! get `spec.inheritedMetadata`.
 
 use super::parts::{filled, owner};
 use crate::{names::retained_annotations, spec::Cluster};
@@ -7,8 +8,9 @@ use std::collections::BTreeMap;
 
 type Map = BTreeMap<String, String>;
 
-/// The metadata of a template. That of all objects derives from it. `labels` and `annotations`
-/// take precedence over `spec.inheritedMetadata`.
+/// Returns the metadata of a template, from which that of all objects derives.
+///
+/// `labels` and `annotations` take precedence over `spec.inheritedMetadata`.
 pub(crate) fn template(cluster: &Cluster, labels: Map, annotations: Map) -> ObjectMeta {
     let mut metadata = ObjectMeta {
         labels: filled(&labels),
@@ -19,7 +21,7 @@ pub(crate) fn template(cluster: &Cluster, labels: Map, annotations: Map) -> Obje
     metadata
 }
 
-/// The metadata of an object without an owner.
+/// Returns the metadata of an object without an owner.
 pub(crate) fn named(cluster: &Cluster, name: &str, labels: Map, annotations: Map) -> ObjectMeta {
     ObjectMeta {
         name: Some(name.into()),
@@ -28,7 +30,7 @@ pub(crate) fn named(cluster: &Cluster, name: &str, labels: Map, annotations: Map
     }
 }
 
-/// The metadata of an object that is deleted with the CretoCluster.
+/// Returns the metadata of an object that is deleted with the CretoCluster.
 pub(crate) fn owned(cluster: &Cluster, name: &str, labels: Map) -> ObjectMeta {
     ObjectMeta {
         owner_references: Some(vec![owner(cluster)]),
@@ -36,7 +38,7 @@ pub(crate) fn owned(cluster: &Cluster, name: &str, labels: Map) -> ObjectMeta {
     }
 }
 
-/// The metadata of an object that outlives the CretoCluster.
+/// Returns the metadata of an object that outlives the CretoCluster.
 pub(crate) fn retained(cluster: &Cluster, name: &str) -> ObjectMeta {
     named(cluster, name, cluster.names.retained_labels(), retained_annotations())
 }

@@ -1,7 +1,13 @@
-//! Kubernetes objects of a cluster: pure functions of the validated spec.
+//! Renders the Kubernetes objects of a cluster, and compares them with the live ones.
 //!
-//! Keys and genesis are not among them: [`crate::cluster::apply`] creates them once and never
-//! applies them again.
+//! The plan stage of a reconcile calls [`all`], a pure function of the validated spec and of a few
+//! observed facts. The keys and the genesis, the signed file that starts the chain, are not among
+//! these objects: [`crate::cluster::apply`] creates them once and never applies them again.
+//!
+//! Two annotations show why a live object differs from the desired one. [`DESIRED_HASH`] is the
+//! hash of what the operator rendered, and changes with the spec. [`ADMITTED`] is the hash of what
+//! the API server stored, after defaults and webhooks, and stops matching if somebody edits the
+//! object.
 
 pub(crate) mod backup;
 mod config;
@@ -45,43 +51,44 @@ pub use network::lacks_load_balancer_class;
 pub use route::unrouted;
 pub(crate) use workload::stateful_set;
 
-/// An object as we want it.
+/// A rendered object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredObject {
-    /// Its kind and name.
+    /// The object's kind and name.
     pub key: Key,
-    /// All fields that are ours, with the annotation [`DESIRED_HASH`].
+    /// All fields that the operator sets, with the annotation [`DESIRED_HASH`].
     pub object: Value,
 }
 
-/// All that the builders look at.
+/// The input of the builders.
 #[derive(Clone, Copy, Debug)]
 pub struct RenderParams<'a> {
     /// The validated cluster.
     pub cluster: &'a Cluster,
-    /// The chain that its pods belong to.
+    /// The chain that the cluster's pods belong to.
     pub identity: &'a ChainIdentity,
     /// The operator's own settings.
     pub settings: &'a Settings,
-    /// How many pods there are to be.
+    /// The desired number of validator pods.
     pub pod_count: usize,
     /// How many validators a decision needs.
     pub quorum: Quorum,
-    /// The number of validators of other owners that take part.
+    /// The number of participating validators that other owners of the chain run.
     pub others: usize,
     /// The number of foreign pods that the PodDisruptionBudget counts as healthy.
     pub foreign_pods: usize,
     /// The fingerprint of the gateway's key, if there is one.
     pub gateway_key: Option<Hash>,
-    /// The newest epoch that the operator has proved, to which it pins the gateway.
+    /// The newest epoch (validator set) that the operator has verified, to which it pins the
+    /// gateway.
     pub gateway_pin: Option<EpochPin>,
-    /// Whether clients are led to the gateway.
+    /// Whether the client Service selects the gateway instead of the nodes.
     pub gateway_serves: bool,
     /// Whether the Service for clients stays ClusterIP, whatever the spec asks for.
     pub service_waits: bool,
-    /// The image that the pods of the living chain run now, if it is known.
+    /// The image that the pods of a running chain have now, if it is known.
     pub running_image: Option<&'a str>,
-    /// The image that the pods keep because the wanted one is too old for the chain.
+    /// The image that the pods keep because the desired one is too old for the chain.
     pub kept_image: Option<&'a str>,
     /// The earlier default image that the gateway keeps until a maintenance window opens.
     pub kept_gateway_image: Option<&'a str>,
@@ -91,24 +98,26 @@ pub struct RenderParams<'a> {
     pub claim_size: Option<&'a str>,
     /// The hash of the configuration in the StatefulSet's pod template.
     pub running_config: Option<&'a str>,
-    /// Whether the nodes take up changes of their configuration while they run.
+    /// Whether the nodes reload their configuration while they run.
     pub nodes_reload: bool,
     /// Whether the default spread of the validators over zones is required, and not only preferred.
     pub requires_zone_spread: bool,
-    /// The least number of zones that a required spread counts.
+    /// The `minDomains` of a required spread over zones.
     pub min_zones: Option<i32>,
 }
 
-/// The ConfigMap key for the pin of a chain. It has the chain ID, so that a later chain under the
-/// same name never gets this one's pin.
+/// Returns the ConfigMap key for the pin of a chain. It contains the chain ID, so that a later
+/// chain under the same name never gets this one's pin.
 #[must_use]
 pub fn pin_key(identity: &ChainIdentity) -> Option<String> {
     identity.genesis.as_ref().map(|signed| format!("{}.pin", signed.genesis.chain_id()))
 }
 
 impl RenderParams<'_> {
-    /// The image: the user's, else the one that runs already (so that an upgrade of the operator
-    /// alone restarts nothing), else the operator's default.
+    /// Returns the nodes' image.
+    ///
+    /// Unless an image has to be kept, it is the user's, else the one that already runs (so that an
+    /// upgrade of the operator alone restarts nothing), else the operator's default.
     #[must_use]
     pub fn image(&self) -> &str {
         self.kept_image
@@ -117,29 +126,30 @@ impl RenderParams<'_> {
             .unwrap_or(&self.settings.node_image)
     }
 
-    /// The image of a gateway whose spec names none.
+    /// Returns the image of a gateway whose spec names none.
     fn default_gateway_image(&self) -> &str {
         self.kept_gateway_image.unwrap_or(&self.settings.gateway_image)
     }
 
-    /// The gateway, once there is a chain that it can follow.
+    /// Returns the gateway's spec, once there is a chain that it can follow.
     #[must_use]
     pub fn gateway(&self) -> Option<&Gateway> {
         self.cluster.spec.api.as_ref().filter(|_| self.identity.genesis.is_some())
     }
 
-    /// The key of the gateway's pin in the ConfigMap, if there is a gateway.
+    /// Returns the key of the gateway's pin in the ConfigMap, if there is a gateway.
     fn pin_key(&self) -> Option<String> {
         self.gateway().and(pin_key(self.identity))
     }
 
-    /// Metadata with labels and owner.
+    /// Returns the metadata of an object that the CretoCluster owns.
     fn metadata(&self, name: &str) -> ObjectMeta {
         metadata::owned(self.cluster, name, self.cluster.names.labels())
     }
 }
 
-/// Keys of all objects, which depend on the names alone: also of a gateway that there may not be.
+/// Returns the sorted keys of all objects that a cluster may have, whether or not its spec asks for
+/// them.
 #[must_use]
 pub fn keys(cluster: &Cluster) -> Vec<Key> {
     let names = &cluster.names;
@@ -161,10 +171,11 @@ pub fn keys(cluster: &Cluster) -> Vec<Key> {
     keys
 }
 
-/// Keys of the optional objects, each with whether the spec asks for the object.
+/// Returns the keys of the optional objects, each with whether the spec asks for the object.
 #[must_use]
 pub fn optional(cluster: &Cluster) -> [(Key, bool); 4] {
-    let (names, monitoring) = (&cluster.names, &cluster.spec.monitoring);
+    let names = &cluster.names;
+    let monitoring = &cluster.spec.monitoring;
     let gateway = cluster.spec.api.as_ref();
     let routed = gateway.is_some_and(|api| api.service.route.is_some());
     [
@@ -173,11 +184,11 @@ pub fn optional(cluster: &Cluster) -> [(Key, bool); 4] {
         (Kind::PrometheusRule, names.headless(), monitoring.prometheus_rule),
         (Kind::HTTPRoute, names.api(), routed),
     ]
-    .map(|(kind, name, asked)| (Key { kind, name }, asked))
+    .map(|(kind, name, is_enabled)| (Key { kind, name }, is_enabled))
 }
 
-/// All objects as we want them, in the order in which they are applied: the pods last. The optional
-/// ones are among them if the spec asks for them.
+/// Renders all objects that the spec asks for, in the order in which they are applied: workloads
+/// come last.
 #[must_use]
 pub fn all(params: &RenderParams<'_>) -> Vec<DesiredObject> {
     #[cfg(test)]
@@ -201,13 +212,14 @@ fn render(params: &RenderParams<'_>) -> Vec<DesiredObject> {
     objects.extend(monitoring::pod_monitor(params));
     objects.extend(monitoring::prometheus_rule(params));
     objects.extend(route::http_route(params));
+
     let mut desired: Vec<DesiredObject> =
         objects.into_iter().map(|(kind, object)| seal(kind, object)).collect();
     desired.sort_by(|left, right| left.key.cmp(&right.key));
     desired
 }
 
-/// `object` as we want it, with its kind and the annotation [`DESIRED_HASH`].
+/// Completes `object` with its API version, its kind and the annotation [`DESIRED_HASH`].
 #[must_use]
 pub fn seal(kind: Kind, mut object: Value) -> DesiredObject {
     let resource = kind.resource();
@@ -217,6 +229,7 @@ pub fn seal(kind: Kind, mut object: Value) -> DesiredObject {
         map.insert("apiVersion".into(), Value::String(resource.api_version));
         map.insert("kind".into(), Value::String(resource.kind));
     }
+
     let hash = short_hash(&object.to_string());
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.entry("annotations").or_insert_with(|| json!({}))[DESIRED_HASH] = json!(hash);
@@ -228,60 +241,66 @@ fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
     object.get("metadata")?.get("annotations")?.get(key)?.as_str()
 }
 
-/// The hash of what an operator wanted when it applied `live` last.
+/// Returns the annotation [`DESIRED_HASH`]: on a live object, the hash of what was last applied.
 #[must_use]
 pub fn desired_hash(object: &Value) -> Option<&str> {
     annotation(object, DESIRED_HASH)
 }
 
-/// Whether `live` is what the API server made of `desired`, and nothing else.
+/// Returns true if `live` is exactly what the API server stored for `desired`.
 #[must_use]
 pub fn is_up_to_date(desired: &DesiredObject, live: &Value) -> bool {
     annotation(live, ADMITTED) == Some(admitted(desired, live).as_str())
 }
 
-/// The hash of what the API server made of `desired`. Our labels and annotations are part of it only
-/// if they are not as wanted, because admission changed them.
+/// Returns the value of [`ADMITTED`] for `live`, the API server's version of `desired`.
+///
+/// The operator's labels and annotations enter the hash only if they differ from the desired ones,
+/// as when an admission webhook has changed them.
 #[must_use]
 pub fn admitted(desired: &DesiredObject, live: &Value) -> String {
     let hash = admitted_hash(desired.key.kind, live);
     let metadata = |object: &Value| object.get("metadata").cloned().unwrap_or_default();
-    let (ours, found) = (metadata(&desired.object), metadata(live));
+    let ours = metadata(&desired.object);
+    let found = metadata(live);
     if drift::difference(&ours, &found).is_none() {
         return hash;
     }
-    let wish = desired_hash(&desired.object).unwrap_or_default();
-    short_hash(&format!("{hash} {wish} {}", part_of(&ours, &found)))
+
+    let rendered_hash = desired_hash(&desired.object).unwrap_or_default();
+    short_hash(&format!("{hash} {rendered_hash} {}", shared_fields(&ours, &found)))
 }
 
-/// The fields of `found` that are in `ours`, too.
-fn part_of(ours: &Value, found: &Value) -> Value {
+/// Returns the fields of `found` that `ours` has too.
+fn shared_fields(ours: &Value, found: &Value) -> Value {
     let Some(ours) = ours.as_object() else { return found.clone() };
     let fields = ours.iter().filter_map(|(key, ours)| {
         let found = found.get(key)?;
-        Some((key.clone(), part_of(ours, found)))
+        Some((key.clone(), shared_fields(ours, found)))
     });
     Value::Object(fields.collect())
 }
 
+/// Returns the first 16 hex digits of the hash of `text`.
 pub(crate) fn short_hash(text: &str) -> String {
     Hash::of_bytes(text.as_bytes()).to_string().chars().take(16).collect()
 }
 
-/// Whether `live`, which is not as wanted, was changed by somebody else: our wish is the same as
-/// when we applied it last.
+/// Returns true if somebody else changed `live`, which the caller has found to be out of date.
+///
+/// That is the case if the desired object is still the one that was last applied.
 #[must_use]
 pub fn edited(desired: &DesiredObject, live: &Value) -> bool {
-    let same_wish = match desired_hash(live) {
+    let is_desired_unchanged = match desired_hash(live) {
         Some(hash) => desired_hash(&desired.object) == Some(hash),
-        // Only an edit removes it.
+        // Only an edit removes the annotation.
         None => true,
     };
-    same_wish && annotation(live, ADMITTED).is_some()
+    is_desired_unchanged && annotation(live, ADMITTED).is_some()
 }
 
-/// Fields of a live object that others fill in, by design of Kubernetes.
-fn of_others(kind: Kind) -> &'static [&'static str] {
+/// Returns the top-level fields that other controllers fill in, by design of Kubernetes.
+fn externally_set_fields(kind: Kind) -> &'static [&'static str] {
     match kind {
         // Token controllers and OpenShift name Secrets there.
         Kind::ServiceAccount => &["secrets", "imagePullSecrets"],
@@ -289,8 +308,8 @@ fn of_others(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// The part of an object that is ours alone: all of it but metadata, status and what others fill
-/// in.
+/// Returns the part of an object that only the operator may set: everything but its type, metadata,
+/// status and the fields that other controllers fill in.
 #[must_use]
 pub fn closed(kind: Kind, object: &Value) -> Value {
     let mut closed = object.clone();
@@ -298,21 +317,21 @@ pub fn closed(kind: Kind, object: &Value) -> Value {
         for key in ["apiVersion", "kind", "metadata", "status"] {
             map.remove(key);
         }
-        for key in of_others(kind) {
+        for key in externally_set_fields(kind) {
             map.remove(*key);
         }
     }
     closed
 }
 
-/// Hash of [`closed`].
+/// Returns the hash of the part of `object` that [`closed`] selects.
 #[must_use]
 pub fn admitted_hash(kind: Kind, object: &Value) -> String {
     short_hash(&closed(kind, object).to_string())
 }
 
-/// Fields that the API server filled in, and those that it lets nobody change.
-fn carried(kind: Kind) -> &'static [&'static str] {
+/// Returns the fields of `spec` that the API server fills in, or that are immutable.
+fn preserved_spec_fields(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Service => {
             &["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "loadBalancerClass"]
@@ -322,27 +341,32 @@ fn carried(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// Whether an operator wrote this label or annotation for the user, as the API server notes.
-fn wrote(live: &Value, list: &str, key: &str) -> bool {
-    let notes = live.pointer("/metadata/managedFields").and_then(Value::as_array);
-    let mut ours = notes.into_iter().flatten().filter(|note| note["manager"] == MANAGER);
-    let (list, field) = (format!("f:{list}"), format!("f:{key}"));
-    // The operator's own notes on the object have this prefix, and the spec cannot use it.
+/// Returns true if, according to `managedFields`, the operator wrote `key` on the user's behalf.
+/// `list` is "labels" or "annotations".
+fn is_written_from_spec(live: &Value, list: &str, key: &str) -> bool {
+    let entries = live.pointer("/metadata/managedFields").and_then(Value::as_array);
+    let mut ours = entries.into_iter().flatten().filter(|entry| entry["manager"] == MANAGER);
+    let list = format!("f:{list}");
+    let field = format!("f:{key}");
+
+    // The operator's own annotations have this prefix, and the spec cannot use it.
     (key == INHERITED_KEYS || !key.starts_with("cretoai.io/"))
-        && ours.any(|note| note["fieldsV1"]["f:metadata"][&list].get(&field).is_some())
+        && ours.any(|entry| entry["fieldsV1"]["f:metadata"][&list].get(&field).is_some())
 }
 
-/// `desired` as it replaces `live`: labels and annotations of others stay, and so does what cannot
-/// change; everything else is as wanted.
+/// Returns the object with which to replace `live`.
+///
+/// It is `desired`, but keeps the labels and annotations of others, and the fields that cannot
+/// change.
 #[must_use]
 pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
     let mut object = desired.object.clone();
-    for key in of_others(desired.key.kind) {
+    for key in externally_set_fields(desired.key.kind) {
         if let Some(value) = live.get(key) {
             object[*key] = value.clone();
         }
     }
-    for key in carried(desired.key.kind) {
+    for key in preserved_spec_fields(desired.key.kind) {
         // Keeping another class silently could leave an internal gateway on a public balancer.
         if *key == "loadBalancerClass" && object["spec"].get(key).is_some() {
             continue;
@@ -351,20 +375,25 @@ pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
             object["spec"][*key] = value.clone();
         }
     }
+
     let mut metadata = live.get("metadata").cloned().unwrap_or_default();
     if let Some(map) = metadata.as_object_mut() {
         map.remove("managedFields");
     }
-    // Those that the spec asked for before go, unless it still does.
+    // Remove the labels and annotations that came from the spec. Those that it still has are added
+    // again below.
     let inherited = json!(InheritedMetadata::of(&metadata_of(live)));
     for list in ["labels", "annotations"] {
         if let Some(map) = metadata.get_mut(list).and_then(Value::as_object_mut) {
-            map.retain(|key, _| !wrote(live, list, key) && inherited[list].get(key).is_none());
+            map.retain(|key, _| {
+                !is_written_from_spec(live, list, key) && inherited[list].get(key).is_none()
+            });
         }
     }
+
     for (key, value) in desired.object["metadata"].as_object().into_iter().flatten() {
         match value.as_object() {
-            // Labels and annotations: others have theirs.
+            // Merge labels and annotations, because others have theirs there too.
             Some(ours) => {
                 for (name, value) in ours {
                     metadata[key.as_str()][name.as_str()] = value.clone();
@@ -377,7 +406,7 @@ pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
     object
 }
 
-/// The metadata of an object or a template.
+/// Parses the metadata of an object or a template.
 pub(crate) fn metadata_of(object: &Value) -> ObjectMeta {
     serde_json::from_value(object["metadata"].clone()).unwrap_or_default()
 }
@@ -385,21 +414,23 @@ pub(crate) fn metadata_of(object: &Value) -> ObjectMeta {
 /// The owner of a live object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// This CretoCluster's, or nobody's with its labels on it.
+    /// This CretoCluster owns the object, or it has no controller and carries this cluster's
+    /// labels.
     Ours,
-    /// An earlier CretoCluster's of this name: it is about to go.
+    /// The object is being deleted, or will be because an earlier CretoCluster of this name owns
+    /// it.
     Terminating,
-    /// Somebody else's, such as a CretoCluster's of another name.
+    /// The object belongs to somebody else, such as a CretoCluster of another name.
     Foreign,
 }
 
-/// The owner reference of the controller of `live`.
+/// Returns the owner reference to the controller of `live`.
 fn controller(live: &Value) -> Option<&Value> {
     let owners = live.pointer("/metadata/ownerReferences")?.as_array()?;
     owners.iter().find(|owner| owner.get("controller").and_then(Value::as_bool) == Some(true))
 }
 
-/// Kind and name of the object to which `live` belongs.
+/// Returns the kind and name of the controller of `live`, for a message.
 #[must_use]
 pub fn holder(live: &Value) -> Option<String> {
     let owner = controller(live)?;
@@ -407,7 +438,7 @@ pub fn holder(live: &Value) -> Option<String> {
     Some(format!("{} {}", text("kind")?, text("name")?))
 }
 
-/// The owner of `live`, as `cluster` sees it.
+/// Decides whether `live` belongs to `cluster`.
 #[must_use]
 pub fn owner_of(live: &Value, cluster: &Cluster) -> Owner {
     let uid = cluster.uid.as_str();
@@ -415,6 +446,7 @@ pub fn owner_of(live: &Value, cluster: &Cluster) -> Owner {
     if metadata.get("deletionTimestamp").is_some_and(|time| !time.is_null()) {
         return Owner::Terminating;
     }
+
     match controller(live) {
         Some(owner) => {
             let is =

@@ -1,21 +1,22 @@
-//! Objects for the Prometheus Operator: the nodes and the gateway of one cluster to scrape, and the
-//! chart's alerts.
+//! Renders the objects for the Prometheus Operator: monitors that scrape a cluster's nodes and
+//! gateway, and the chart's alerts. Each builder returns `None` unless `spec.monitoring` enables
+//! it.
 
 use super::{Kind, RenderParams, gateway};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
-/// The alerts, which the chart brings for all clusters at once.
+/// The alerting rules, which the chart installs for all clusters at once.
 const RULES: &str = include_str!("../../../charts/creto-operator/monitoring/rules/nodes.yaml");
 
-/// Metadata with the labels by which a Prometheus chooses its objects.
+/// Returns metadata with the labels by which a Prometheus selects its objects.
 fn metadata(params: &RenderParams<'_>, name: &str) -> ObjectMeta {
     let mut labels = params.cluster.spec.monitoring.labels.clone();
     labels.extend(params.cluster.names.labels());
     super::metadata::owned(params.cluster, name, labels)
 }
 
-/// How each pod is scraped.
+/// Returns the scrape configuration of a pod.
 fn endpoint(params: &RenderParams<'_>) -> Value {
     json!({
         "port": "metrics",
@@ -29,6 +30,7 @@ fn endpoint(params: &RenderParams<'_>) -> Value {
     })
 }
 
+/// Renders the ServiceMonitor of the nodes.
 pub(super) fn service_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     let names = &params.cluster.names;
     let object = json!({
@@ -39,11 +41,12 @@ pub(super) fn service_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)
             "endpoints": [endpoint(params)],
         },
     });
-    let is_asked = params.cluster.spec.monitoring.service_monitor;
-    is_asked.then_some((Kind::ServiceMonitor, object))
+
+    let is_enabled = params.cluster.spec.monitoring.service_monitor;
+    is_enabled.then_some((Kind::ServiceMonitor, object))
 }
 
-/// No Service has the port of the gateway's metrics, so its pods are scraped by their labels.
+/// Renders the PodMonitor of the gateway, whose metrics port no Service has.
 pub(super) fn pod_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     let names = &params.cluster.names;
     let object = json!({
@@ -53,16 +56,19 @@ pub(super) fn pod_monitor(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
             "podMetricsEndpoints": [endpoint(params)],
         },
     });
+
     let spec = &params.cluster.spec;
-    let is_asked = spec.monitoring.service_monitor && spec.api.is_some();
-    is_asked.then_some((Kind::PodMonitor, object))
+    let is_enabled = spec.monitoring.service_monitor && spec.api.is_some();
+    is_enabled.then_some((Kind::PodMonitor, object))
 }
 
+/// Renders the PrometheusRule with the nodes' alerts.
 pub(super) fn prometheus_rule(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     if !params.cluster.spec.monitoring.prometheus_rule {
         return None;
     }
-    // That the file can be read is tested.
+
+    // A test checks that the file parses.
     let spec: Value = serde_saphyr::from_str(RULES).unwrap_or_default();
     let name = params.cluster.names.headless();
     Some((Kind::PrometheusRule, json!({ "metadata": metadata(params, &name), "spec": spec })))

@@ -1,4 +1,8 @@
-//! Services and NetworkPolicies.
+//! Renders the Services of a cluster, and the NetworkPolicies of its validators.
+//!
+//! Clients use one Service, which selects the gateway, the HTTP server in front of the validators,
+//! or else the validators themselves. While a chain that lost its quorum is being replaced, these
+//! objects also fence it off, so that it acknowledges no more writes.
 
 use super::{
     RenderParams, gateway,
@@ -27,9 +31,11 @@ const AWS_INTERNAL: &str = "service.beta.kubernetes.io/aws-load-balancer-interna
 /// Hands the Service to the AWS Load Balancer Controller, with the value `external` or `nlb-ip`.
 const AWS_TYPE: &str = "service.beta.kubernetes.io/aws-load-balancer-type";
 
-/// Whether `service` asks for an internal AWS load balancer in a way that the controller which gets
-/// it ignores. The webhook that sets a default class acts only when a Service is created, and this
-/// one is created as ClusterIP.
+/// Returns true if `service` requests an internal AWS load balancer with an annotation that the
+/// responsible controller ignores.
+///
+/// The webhook that sets a default class acts only when a Service is created, and this one is
+/// created as ClusterIP.
 #[must_use]
 pub fn lacks_load_balancer_class(service: &GatewayService) -> bool {
     let annotation = |key: &str| service.annotations.get(key).map(String::as_str);
@@ -40,13 +46,13 @@ pub fn lacks_load_balancer_class(service: &GatewayService) -> bool {
         && matches!(annotation(AWS_INTERNAL), None | Some("false"))
 }
 
-/// The port of the Service for clients.
+/// Returns the port of the client Service.
 pub(crate) fn api_port(cluster: &Cluster) -> i32 {
     cluster.spec.api.as_ref().and_then(|api| api.service.port).unwrap_or(API_PORT.into())
 }
 
-/// Gives each pod a name in DNS, even before it is ready: the nodes become ready only together, and
-/// clients read here while there is no quorum.
+/// Renders the Service that gives each pod a DNS name, even before it is ready: the nodes become
+/// ready only together, and clients read through it while there is no quorum.
 pub(super) fn headless_service(params: &RenderParams<'_>) -> Service {
     let names = &params.cluster.names;
     let spec = ServiceSpec {
@@ -63,20 +69,25 @@ pub(super) fn headless_service(params: &RenderParams<'_>) -> Service {
     Service { metadata: params.metadata(&names.headless()), spec: Some(spec), status: None }
 }
 
-/// The door for clients. It leads to ready pods of the gateway once that serves, else to ready
-/// nodes.
+/// Renders the client Service. It selects the gateway's pods once the gateway serves, and otherwise
+/// the nodes.
 pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
     let names = &params.cluster.names;
     let mut metadata = params.metadata(&names.api());
-    let (mut kind, mut selector) = ("ClusterIP", names.retained_labels());
-    let (mut traffic_policy, mut class, mut source_ranges) = (None, None, None);
+    let mut kind = "ClusterIP";
+    let mut selector = names.retained_labels();
+    let mut traffic_policy = None;
+    let mut class = None;
+    let mut source_ranges = None;
     // A foreign pod that has all the labels but no port of this name gets no traffic.
     let mut target = IntOrString::String("api".into());
+
     if let Some(gateway) = params.cluster.spec.api.as_ref().filter(|_| params.gateway_serves) {
         selector = gateway::managed_selector(names);
         if !params.service_waits {
             kind = gateway.service.kind.as_str();
-            // Kubernetes refuses it for a ClusterIP, and Cluster is the default of the others.
+            // Kubernetes rejects a traffic policy for ClusterIP, and Cluster is the default
+            // otherwise.
             let is_local = gateway.service.external_traffic_policy == TrafficPolicy::Local
                 && gateway.service.kind != ServiceType::ClusterIP;
             traffic_policy = is_local.then(|| "Local".into());
@@ -86,22 +97,26 @@ pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
                 source_ranges = (!ranges.is_empty()).then(|| ranges.clone());
             }
         }
+
         // Cloud load balancers recreate their target groups when the target port changes.
         let is_exposed =
             gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some();
         if is_exposed && params.numeric_target_port {
             target = IntOrString::Int(API_PORT.into());
         }
+
         let annotations = metadata.annotations.get_or_insert_default();
         annotations.extend(gateway.service.annotations.clone());
         if lacks_load_balancer_class(&gateway.service) {
             annotations.insert(AWS_INTERNAL.into(), "true".into());
         }
     }
+
     if params.cluster.is_being_replaced() && !params.gateway_serves {
         // No pod has this label. Otherwise a validator that returns would get clients again.
         selector.insert(replacement::ANNOTATION.into(), "fenced".into());
     }
+
     let spec = ServiceSpec {
         type_: Some(kind.into()),
         external_traffic_policy: traffic_policy,
@@ -130,7 +145,8 @@ fn port(name: &str, port: u16, protocol: &str) -> ServicePort {
     }
 }
 
-/// One policy a port. Together they close every other way in; ways out stay open (DNS, peers).
+/// Renders one NetworkPolicy for each port of the validators. Together they deny all other ingress.
+/// Egress stays open, for DNS and peers.
 pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
     let names = &params.cluster.names;
     let clients = if params.gateway_serves {
@@ -147,6 +163,7 @@ pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
     // Other owners' nodes may connect from any address, because they have to prove their keys.
     let is_shared = params.cluster.spec.members.is_some();
     let peers = (!is_shared).then(|| pods(selecting(names.selector())));
+
     [
         ("api", API_PORT, "TCP", Some(pods(clients))),
         ("control", CONTROL_PORT, "TCP", Some(operator)),
@@ -158,9 +175,10 @@ pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
         // A validator that returns may still serve a gateway, so it must find no quorum before the
         // operator has told it to refuse clients. Once the operator reaches a whole quorum, they
         // may connect, because a chain that decides again is kept.
-        let is_apart =
+        let is_isolated =
             port == PEER_PORT && !replacement::has_quorum_of_keys(&params.cluster.status);
-        let is_fenced = params.cluster.is_being_replaced() && (port == API_PORT || is_apart);
+        let is_fenced = params.cluster.is_being_replaced() && (port == API_PORT || is_isolated);
+
         let mut policy =
             policy(metadata, names.selector(), vec![ingress_rule(from, port, protocol)]);
         if let Some(spec) = policy.spec.as_mut().filter(|_| is_fenced) {

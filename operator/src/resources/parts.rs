@@ -1,4 +1,4 @@
-//! Parts that the objects of nodes, gateways and backups have in common.
+//! Small builders for the parts that the objects of nodes, gateways and backups have in common.
 
 use crate::{names::METRICS_PORT, spec::Cluster};
 use k8s_openapi::{
@@ -20,7 +20,7 @@ use k8s_openapi::{
 };
 use std::collections::BTreeMap;
 
-/// The owner reference to a resource of ours, which has the object deleted with it.
+/// Returns an owner reference to a Creto resource, so that the object is deleted with it.
 pub(crate) fn owned_by(kind: &str, name: &str, uid: &str) -> OwnerReference {
     OwnerReference {
         api_version: "cretoai.io/v1alpha1".into(),
@@ -32,22 +32,22 @@ pub(crate) fn owned_by(kind: &str, name: &str, uid: &str) -> OwnerReference {
     }
 }
 
-/// The owner reference to the CretoCluster.
+/// Returns the owner reference to the CretoCluster.
 pub(crate) fn owner(cluster: &Cluster) -> OwnerReference {
     owned_by("CretoCluster", &cluster.names.cluster, &cluster.uid)
 }
 
-/// A list or map, unless it is empty.
+/// Returns a copy of a list or map, or `None` if it is empty.
 pub(crate) fn filled<T: Clone + Default + PartialEq>(list: &T) -> Option<T> {
     (*list != T::default()).then(|| list.clone())
 }
 
-/// Selects by labels.
+/// Returns a selector that matches `labels`.
 pub(crate) fn selecting(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
 }
 
-/// Spreads the pods with `labels` over hosts and zones where there are several.
+/// Returns constraints that prefer to spread the pods with `labels` over hosts and zones.
 pub(crate) fn spread(labels: &BTreeMap<String, String>) -> Vec<TopologySpreadConstraint> {
     let over = |key: &str| TopologySpreadConstraint {
         label_selector: Some(selecting(labels.clone())),
@@ -59,8 +59,8 @@ pub(crate) fn spread(labels: &BTreeMap<String, String>) -> Vec<TopologySpreadCon
     vec![over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]
 }
 
-/// A budget under which a drain takes one of the pods with `labels` at a time. A single pod does
-/// not hold a drain up.
+/// Returns a budget under which a drain evicts the pods with `labels` one at a time. A single pod
+/// does not block a drain.
 pub(crate) fn one_at_a_time(
     metadata: ObjectMeta,
     labels: BTreeMap<String, String>,
@@ -74,19 +74,19 @@ pub(crate) fn one_at_a_time(
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }
 
-/// An environment variable.
+/// Returns an environment variable with a literal value.
 pub(crate) fn variable(name: &str, value: impl Into<String>) -> EnvVar {
     EnvVar { name: name.into(), value: Some(value.into()), value_from: None }
 }
 
-/// An environment variable with a field of the pod.
+/// Returns an environment variable whose value is the pod's field at `path`.
 pub(crate) fn field(name: &str, path: &str) -> EnvVar {
     let field = ObjectFieldSelector { api_version: Some("v1".into()), field_path: path.into() };
     let source = EnvVarSource { field_ref: Some(field), ..EnvVarSource::default() };
     EnvVar { name: name.into(), value: None, value_from: Some(source) }
 }
 
-/// A port of a container.
+/// Returns a named container port.
 pub(crate) fn container_port(name: &str, port: u16, protocol: &str) -> ContainerPort {
     ContainerPort {
         name: Some(name.into()),
@@ -96,7 +96,7 @@ pub(crate) fn container_port(name: &str, port: u16, protocol: &str) -> Container
     }
 }
 
-/// A question to the port of metrics and probes.
+/// Returns an HTTP probe of `path` on the metrics port. `period` and `timeout` are in seconds.
 pub(crate) fn probe(path: &str, period: i32, timeout: i32, failures: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
@@ -113,7 +113,7 @@ pub(crate) fn probe(path: &str, period: i32, timeout: i32, failures: i32) -> Pro
     }
 }
 
-/// A volume with the files of a Secret.
+/// Returns a volume with the files of a Secret.
 pub(crate) fn secret_volume(volume: &str, secret: &str) -> Volume {
     Volume {
         name: volume.into(),
@@ -126,7 +126,7 @@ pub(crate) fn secret_volume(volume: &str, secret: &str) -> Volume {
     }
 }
 
-/// A volume that can only be read.
+/// Returns a read-only mount of `volume` at `path`.
 pub(crate) fn read_only(volume: &str, path: &str) -> VolumeMount {
     VolumeMount {
         name: volume.into(),
@@ -136,12 +136,12 @@ pub(crate) fn read_only(volume: &str, path: &str) -> VolumeMount {
     }
 }
 
-/// Pods of the same namespace.
+/// Returns a NetworkPolicy peer for the matching pods of the same namespace.
 pub(crate) fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(selector), ..NetworkPolicyPeer::default() }
 }
 
-/// Every pod of the Kubernetes cluster.
+/// Returns a NetworkPolicy peer for every pod of the Kubernetes cluster.
 pub(crate) fn all_pods() -> NetworkPolicyPeer {
     NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),
@@ -149,7 +149,7 @@ pub(crate) fn all_pods() -> NetworkPolicyPeer {
     }
 }
 
-/// A way in to a port: from one kind of peer, or from anywhere.
+/// Returns a rule that admits traffic to `port` from a peer, or with `None` from anywhere.
 pub(crate) fn ingress_rule(
     from: Option<NetworkPolicyPeer>,
     port: u16,
@@ -163,18 +163,18 @@ pub(crate) fn ingress_rule(
     NetworkPolicyIngressRule { from: from.map(|from| vec![from]), ports: Some(vec![port]) }
 }
 
-/// Closes all ways in to the pods with `labels` but `ways`. Ways out stay open.
+/// Returns a policy that admits only `rules` to the pods with `labels`. Egress stays open.
 pub(crate) fn policy(
     metadata: ObjectMeta,
     labels: BTreeMap<String, String>,
-    ways: Vec<NetworkPolicyIngressRule>,
+    rules: Vec<NetworkPolicyIngressRule>,
 ) -> NetworkPolicy {
     NetworkPolicy {
         metadata,
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(selecting(labels)),
             policy_types: Some(vec!["Ingress".into()]),
-            ingress: Some(ways),
+            ingress: Some(rules),
             egress: None,
         }),
     }

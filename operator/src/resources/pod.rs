@@ -1,4 +1,5 @@
-//! The pod template of every workload. Each meets the restricted Pod Security Standard.
+//! Completes the pod template of every workload, so that each meets the restricted Pod Security
+//! Standard and follows `spec.podTemplate` and `spec.placement`.
 
 use super::{metadata, parts::filled};
 use crate::{
@@ -11,7 +12,7 @@ use k8s_openapi::api::core::v1::{
 };
 use std::collections::BTreeMap;
 
-/// What a pod runs.
+/// The role of a pod, which selects its placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
     Validator,
@@ -29,7 +30,9 @@ pub(super) fn template(
     labels: BTreeMap<String, String>,
     mut pod: PodSpec,
 ) -> PodTemplateSpec {
-    let (common, is_validator) = (&cluster.spec.pod_template, workload == Workload::Validator);
+    let common = &cluster.spec.pod_template;
+    let is_validator = workload == Workload::Validator;
+
     for container in &mut pod.containers {
         container.image_pull_policy = Some(cluster.spec.image_pull_policy.as_str().into());
         container.security_context = Some(container_security());
@@ -43,6 +46,8 @@ pub(super) fn template(
     let pull_secrets = common.image_pull_secrets.iter().cloned();
     pod.image_pull_secrets =
         filled(&pull_secrets.map(|name| LocalObjectReference { name }).collect());
+
+    // The workload's own placement overrides the common one.
     let own = cluster.spec.placement.as_ref().and_then(|placement| match workload {
         Workload::Validator => None,
         Workload::Gateway => placement.gateway.clone(),
@@ -51,7 +56,7 @@ pub(super) fn template(
         Workload::Job => placement.jobs.clone(),
     });
     let own = own.unwrap_or_default();
-    // `Cluster::new` has validated it.
+    // `Cluster::new` has validated the affinity.
     let affinity = own.affinity.and_then(|affinity| serde_json::from_value(affinity).ok());
     pod.affinity = if is_validator { cluster.spec.affinity.clone() } else { affinity };
     pod.node_selector = filled(own.node_selector.as_ref().unwrap_or(&common.node_selector));
@@ -62,6 +67,7 @@ pub(super) fn template(
         Workload::Validator | Workload::Job => filled(tolerations),
         _ => Some(stateless_tolerations(tolerations)),
     };
+
     let labels = common.labels.clone().into_iter().chain(labels).collect();
     let metadata = metadata::template(cluster, labels, common.annotations.clone());
     PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
@@ -73,8 +79,10 @@ pub(super) fn annotate(template: &mut PodTemplateSpec, key: &str, value: impl To
     metadata.annotations.get_or_insert_default().insert(key.into(), value.to_string());
 }
 
-/// The spec's tolerations for a pod without a volume. Unless they say otherwise, the pod is evicted
-/// 30 s after its Node is tainted as lost, instead of Kubernetes' five minutes.
+/// Returns the tolerations for a pod without a volume.
+///
+/// Unless the spec's `own` tolerations say otherwise, the pod is evicted 30 s after its Node is
+/// tainted as lost, instead of after Kubernetes' five minutes.
 fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
     let is_tolerated = |taint: &&str| {
         own.iter().any(|toleration| {
@@ -82,6 +90,7 @@ fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
                 && matches!(toleration.effect.as_deref(), None | Some("" | "NoExecute"))
         })
     };
+
     let taints = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
     let added = taints.into_iter().filter(|taint| !is_tolerated(taint)).map(|taint| Toleration {
         key: Some(taint.into()),
@@ -93,8 +102,8 @@ fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
     own.iter().cloned().chain(added).collect()
 }
 
-/// The security context of a pod. The kubelet gives the volumes to the pod's group, whether the
-/// operator or the platform chose it.
+/// Returns the security context of a pod. The kubelet gives the volumes to the pod's group, whether
+/// the operator or the platform chose it.
 pub(super) fn pod_security(settings: &Settings) -> PodSecurityContext {
     let user = (!settings.platform_users).then_some(NODE_USER);
     PodSecurityContext {
@@ -110,7 +119,7 @@ pub(super) fn pod_security(settings: &Settings) -> PodSecurityContext {
     }
 }
 
-/// The security context of a container.
+/// Returns the security context of a container.
 fn container_security() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),

@@ -1,7 +1,7 @@
-//! Remembers the objects of the last render parameters, for tests.
+//! Caches the objects of the last render parameters, to speed up tests.
 //!
-//! A simulated history plans on every tick, and its parameters seldom change. Rendering is a pure
-//! function of the parameters, so the cache changes no result.
+//! A simulated cluster is planned on every tick, and its parameters seldom change. Rendering is a
+//! pure function of the parameters, so the cache changes no result.
 
 use super::{DesiredObject, RenderParams};
 use crate::{
@@ -41,6 +41,7 @@ fn key_of(params: &RenderParams<'_>) -> CacheKey {
         requires_zone_spread,
         min_zones,
     } = *params;
+
     let small = (
         (pod_count, quorum, others, foreign_pods, requires_zone_spread, min_zones),
         (gateway_key, gateway_pin, gateway_serves, service_waits, numeric_target_port),
@@ -49,6 +50,8 @@ fn key_of(params: &RenderParams<'_>) -> CacheKey {
     (cluster.clone(), identity.clone(), settings.clone(), format!("{small:?}"))
 }
 
+/// Returns the objects for `params`, and calls `render` unless this thread's last call had the
+/// same.
 pub(super) fn get_or_render(
     params: &RenderParams<'_>,
     render: fn(&RenderParams<'_>) -> Vec<DesiredObject>,

@@ -1,4 +1,8 @@
-//! The HTTPRoute by which Gateways of the platform lead clients to the gateway of a cluster.
+//! Renders the HTTPRoute that exposes a cluster through the Kubernetes Gateway API, and reads its
+//! status.
+//!
+//! "Gateway" with a capital is that API's resource. The route's backend is the cluster's own
+//! gateway, the HTTP server in front of the validators.
 
 use super::{Kind, RenderParams, network::api_port};
 use crate::spec::Cluster;
@@ -7,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// The route that the spec asks for, once there is a gateway to lead to.
+/// Renders the route that the spec asks for, once the cluster has a gateway to route to.
 pub(super) fn http_route(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     let route = params.gateway()?.service.route.as_ref()?;
     let service = params.cluster.names.api();
@@ -16,6 +20,7 @@ pub(super) fn http_route(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     if let Some(timeout) = &route.request_timeout {
         rule["timeouts"] = json!({ "request": timeout });
     }
+
     let object = json!({
         "metadata": params.metadata(&service),
         "spec": { "parentRefs": route.parent_refs, "hostnames": route.hostnames, "rules": [rule] },
@@ -23,7 +28,7 @@ pub(super) fn http_route(params: &RenderParams<'_>) -> Option<(Kind, Value)> {
     Some((Kind::HTTPRoute, object))
 }
 
-/// The answer of a Gateway to a route, from the route's status.
+/// One Gateway's entry in the status of a route.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ParentStatus {
@@ -32,8 +37,9 @@ struct ParentStatus {
     conditions: Vec<Condition>,
 }
 
-/// Why a Gateway that the spec names does not lead clients to the Service, in the Gateway's own
-/// words if it refuses the route. `live` is the route, if it is there.
+/// Returns why a Gateway that the spec names does not route to the Service, or `None` if all do.
+///
+/// `live` is the route, if it exists. A rejection is quoted from the Gateway's condition.
 #[must_use]
 pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
     let route = cluster.spec.api.as_ref()?.service.route.as_ref()?;
@@ -41,28 +47,35 @@ pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
     let Some(live) = live else {
         return Some(format!("HTTPRoute {name} is created once the gateway's pods require tokens"));
     };
-    let answers = live.pointer("/status/parents").cloned().unwrap_or_default();
-    let answers: Vec<ParentStatus> = serde_json::from_value(answers).unwrap_or_default();
+
+    let statuses = live.pointer("/status/parents").cloned().unwrap_or_default();
+    let statuses: Vec<ParentStatus> = serde_json::from_value(statuses).unwrap_or_default();
     let generation = live.pointer("/metadata/generation").and_then(Value::as_i64);
-    // An answer may name the namespace that the spec leaves out.
-    let place = |parent: &ParentRef| {
+    // A status may name the namespace that the spec leaves out.
+    let id_of = |parent: &ParentRef| {
         let namespace = parent.namespace.as_ref().unwrap_or(&cluster.names.namespace);
         (format!("{namespace}/{}", parent.name), parent.section_name.clone())
     };
+
     route.parent_refs.iter().find_map(|parent| {
-        let of_parent = answers.iter().filter(|answer| place(&answer.parent_ref) == place(parent));
-        // An older condition is about an older form of the route.
-        let is_new = |one: &&Condition| {
-            one.observed_generation.is_none_or(|observed| Some(observed) >= generation)
+        let of_parent = statuses.iter().filter(|status| id_of(&status.parent_ref) == id_of(parent));
+        // An older condition is about an older generation of the route.
+        let is_current = |condition: &&Condition| {
+            condition.observed_generation.is_none_or(|observed| Some(observed) >= generation)
         };
-        let told: Vec<&Condition> =
-            of_parent.flat_map(|answer| &answer.conditions).filter(is_new).collect();
-        let refusal = told.iter().find(|one| {
-            one.status == "False" && matches!(one.type_.as_str(), "Accepted" | "ResolvedRefs")
+        let conditions: Vec<&Condition> =
+            of_parent.flat_map(|status| &status.conditions).filter(is_current).collect();
+
+        let rejection = conditions.iter().find(|condition| {
+            condition.status == "False"
+                && matches!(condition.type_.as_str(), "Accepted" | "ResolvedRefs")
         });
-        let is_accepted = told.iter().any(|one| one.status == "True" && one.type_ == "Accepted");
-        let (gateway, _) = place(parent);
-        match refusal {
+        let is_accepted = conditions
+            .iter()
+            .any(|condition| condition.status == "True" && condition.type_ == "Accepted");
+
+        let (gateway, _) = id_of(parent);
+        match rejection {
             Some(Condition { reason, message, .. }) => {
                 Some(format!("Gateway {gateway} rejects HTTPRoute {name}: {message} ({reason})"))
             }
@@ -90,7 +103,7 @@ mod tests {
         Key { kind, name: "prod-api".into() }
     }
 
-    /// A cluster with a route from a Gateway of another namespace, and from one of its own.
+    /// Returns a cluster with a route from a Gateway of another namespace, and from one of its own.
     fn routed() -> ClusterView {
         let mut world = World::alive(4);
         let https = json!({ "name": "public", "namespace": "edge", "sectionName": "https" });
@@ -126,13 +139,13 @@ mod tests {
     #[test]
     fn a_gateway_that_does_not_take_the_route_is_named_with_its_own_words() {
         let mut view = routed();
-        let mut told = |parents: Value| {
+        let mut message_for = |parents: Value| {
             let route = view.live.get_mut(&key(Kind::HTTPRoute)).unwrap();
             route["metadata"]["generation"] = json!(2);
             route["status"] = json!({ "parents": parents });
             unrouted(&view.cluster, Some(&*route)).unwrap_or_default()
         };
-        let answer = |parent: &Value, kind: &str, status: &str, generation: i64| {
+        let parent_status = |parent: &Value, kind: &str, status: &str, generation: i64| {
             json!({ "parentRef": parent, "controllerName": "example.com/gateways", "conditions": [{
                 "type": kind, "status": status, "reason": "NotAllowedByListeners",
                 "message": "no listener takes routes of apps", "observedGeneration": generation,
@@ -145,23 +158,24 @@ mod tests {
         });
         let other = json!({ "name": "public", "namespace": "edge", "sectionName": "http" });
         let internal = json!({ "name": "internal", "namespace": "apps" });
-        let accepted = answer(&public, "Accepted", "True", 2);
+        let accepted = parent_status(&public, "Accepted", "True", 2);
 
-        let both = json!([accepted, answer(&internal, "Accepted", "True", 2)]);
-        assert_eq!(told(both), "");
+        let both = json!([accepted, parent_status(&internal, "Accepted", "True", 2)]);
+        assert_eq!(message_for(both), "");
         for silent in [
             json!([]),
-            json!([answer(&public, "Accepted", "True", 1)]),
-            json!([answer(&other, "Accepted", "True", 2)]),
+            json!([parent_status(&public, "Accepted", "True", 1)]),
+            json!([parent_status(&other, "Accepted", "True", 2)]),
         ] {
-            assert!(told(silent).contains("Gateway edge/public has not reported"));
+            assert!(message_for(silent).contains("Gateway edge/public has not reported"));
         }
-        assert!(told(json!([accepted])).contains("Gateway apps/internal has not reported"));
+        assert!(message_for(json!([accepted])).contains("Gateway apps/internal has not reported"));
         for kind in ["Accepted", "ResolvedRefs"] {
-            let told = told(json!([accepted, answer(&internal, kind, "False", 2)]));
-            let words = "Gateway apps/internal rejects HTTPRoute prod-api: no listener takes \
+            let message =
+                message_for(json!([accepted, parent_status(&internal, kind, "False", 2)]));
+            let expected = "Gateway apps/internal rejects HTTPRoute prod-api: no listener takes \
                          routes of apps (NotAllowedByListeners)";
-            assert_eq!(told, words);
+            assert_eq!(message, expected);
         }
     }
 }

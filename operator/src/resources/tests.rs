@@ -1,3 +1,5 @@
+//! Tests of the rendered objects, and of their comparison with live ones.
+
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -53,7 +55,7 @@ fn get<'a>(objects: &'a BTreeMap<Key, Value>, kind: Kind, name: &str) -> &'a Val
     &objects[&Key { kind, name: name.to_string() }]
 }
 
-/// Every field that we write is one that Kubernetes knows: a misspelt one would be dropped here.
+/// Asserts that Kubernetes knows every field of `object`. A misspelt one would be dropped here.
 fn round_trip<T: Serialize + DeserializeOwned>(object: &Value) {
     let typed: T = serde_json::from_value(object.clone()).unwrap();
     assert_eq!(crate::drift::difference(object, &serde_json::to_value(typed).unwrap()), None);
@@ -96,6 +98,7 @@ fn decision_limit_is_in_node_toml_only_when_set() {
         let (_, map) = objects.iter().find(|(key, _)| key.kind == Kind::ConfigMap).unwrap();
         map["data"]["node.toml"].as_str().unwrap().to_owned()
     };
+
     assert!(!node_toml(json!({})).contains("max_decisions_per_second"));
     let limited = node_toml(json!({ "maxDecisionsPerSecond": 10 }));
     assert!(limited.contains("\nmax_decisions_per_second = 10\n\n[network]"), "{limited}");
@@ -105,13 +108,13 @@ fn decision_limit_is_in_node_toml_only_when_set() {
 fn what_is_looked_for_is_what_is_built() {
     let cluster = crate::testing::cluster(sample());
     let built: Vec<Key> = objects(sample()).into_keys().collect();
-    let mut looked_for = keys(&cluster);
+    let mut observed = keys(&cluster);
     let of_gateway = |key: &Key| {
         gateway_keys(&cluster).contains(key)
             || matches!(key.kind, Kind::PodMonitor | Kind::HTTPRoute)
     };
-    looked_for.retain(|key| !of_gateway(key));
-    assert_eq!(built, looked_for);
+    observed.retain(|key| !of_gateway(key));
+    assert_eq!(built, observed);
 }
 
 #[test]
@@ -133,17 +136,22 @@ fn every_object_is_owned_labelled_and_sealed() {
 fn prometheus_is_told_what_the_spec_asks_for() {
     let built = objects(json!({"replicas": 4}));
     assert!(built.keys().all(|key| !key.kind.is_optional()), "nothing unless it is asked for");
+
     let built = objects(sample());
     let monitor = get(&built, Kind::ServiceMonitor, "prod-nodes");
     assert_eq!(monitor["apiVersion"], MONITORING_API);
     assert_eq!(monitor["metadata"]["labels"]["release"], "prometheus");
+
     // It selects the Service, which has the port that it names.
     let service = get(&built, Kind::Service, "prod-nodes");
     for (key, value) in monitor["spec"]["selector"]["matchLabels"].as_object().unwrap() {
         assert_eq!(&service["metadata"]["labels"][key], value);
     }
     let port = &monitor["spec"]["endpoints"][0]["port"];
-    assert!(service["spec"]["ports"].as_array().unwrap().iter().any(|one| one["name"] == *port));
+    assert!(
+        service["spec"]["ports"].as_array().unwrap().iter().any(|listed| listed["name"] == *port)
+    );
+
     let rule = get(&built, Kind::PrometheusRule, "prod-nodes");
     let rules = rule["spec"]["groups"][0]["rules"].as_array().unwrap();
     assert!(rules.iter().any(|rule| rule["alert"] == "QuorumLost" && rule["expr"].is_string()));
@@ -155,6 +163,7 @@ fn prometheus_scrapes_the_gateway_while_there_is_one() {
     world.resource.spec.monitoring.service_monitor = true;
     world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
     world.settle(4);
+
     let monitor = get(&world.live, Kind::PodMonitor, "prod-api");
     // It selects the gateway's pods, which have the port that it names.
     let pod = &get(&world.live, Kind::Deployment, "prod-api")["spec"]["template"];
@@ -164,7 +173,8 @@ fn prometheus_scrapes_the_gateway_while_there_is_one() {
     assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/instance"], "prod");
     let port = &monitor["spec"]["podMetricsEndpoints"][0]["port"];
     let ports = pod["spec"]["containers"][0]["ports"].as_array().unwrap();
-    assert!(ports.iter().any(|one| one["name"] == *port));
+    assert!(ports.iter().any(|listed| listed["name"] == *port));
+
     world.resource.spec.api = None;
     world.settle(4);
     assert!(world.live.keys().all(|key| key.kind != Kind::PodMonitor));
@@ -176,6 +186,7 @@ fn an_object_is_ours_only_by_owner_or_label() {
     let of = |metadata: Value| owner_of(&json!({ "metadata": metadata }), &cluster);
     let labels =
         |name: &str| json!({"labels": {"app.kubernetes.io/managed-by": MANAGER, CLUSTER: name}});
+
     assert_eq!(of(json!({})), Owner::Foreign);
     assert_eq!(of(labels("prod")), Owner::Ours);
     assert_eq!(of(labels("another")), Owner::Foreign);
@@ -185,8 +196,8 @@ fn an_object_is_ours_only_by_owner_or_label() {
         Owner::Foreign
     );
     let ours = json!([{"uid": "uid-1", "controller": true}]);
-    let going = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "ownerReferences": ours});
-    assert_eq!(of(going), Owner::Terminating);
+    let terminating = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "ownerReferences": ours});
+    assert_eq!(of(terminating), Owner::Terminating);
 }
 
 #[test]
@@ -202,6 +213,7 @@ fn the_pods_meet_the_restricted_pod_security_standard() {
     {
         assert!(pod.get(key).is_none(), "{key}");
     }
+
     for container in pod["containers"].as_array().unwrap() {
         let security = &container["securityContext"];
         assert_eq!(security["allowPrivilegeEscalation"], false);
@@ -216,6 +228,7 @@ fn the_pods_meet_the_restricted_pod_security_standard() {
                 .all(|port| port.get("hostPort").is_none())
         );
     }
+
     for volume in pod["volumes"].as_array().unwrap() {
         let kinds: Vec<&String> =
             volume.as_object().unwrap().keys().filter(|key| *key != "name").collect();
@@ -258,6 +271,7 @@ fn the_node_is_told_who_it_is() {
         .iter()
         .map(|entry| (entry["name"].as_str().unwrap(), entry))
         .collect();
+
     let names: Vec<&str> = env.keys().copied().collect();
     assert_eq!(
         names,
@@ -292,7 +306,9 @@ fn the_node_is_told_who_it_is() {
 fn what_the_user_asks_for_arrives() {
     let objects = objects(sample());
     let set = get(&objects, Kind::StatefulSet, "prod");
-    let (meta, pod) = (&set["spec"]["template"]["metadata"], &set["spec"]["template"]["spec"]);
+    let meta = &set["spec"]["template"]["metadata"];
+    let pod = &set["spec"]["template"]["spec"];
+
     assert_eq!(
         (&meta["labels"]["team"], &meta["annotations"]["note"]),
         (&json!("ledger"), &json!("x"))
@@ -308,10 +324,12 @@ fn what_the_user_asks_for_arrives() {
         container["resources"],
         json!({"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"memory": "2Gi"}})
     );
+
     let claim = &set["spec"]["volumeClaimTemplates"][0];
     assert_eq!(claim["spec"]["storageClassName"], "fast");
     assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "20Gi");
     assert_eq!(claim["metadata"]["labels"][CLUSTER_UID], "uid-1");
+
     let toml = get(&objects, Kind::ConfigMap, "prod-config")["data"]["node.toml"].as_str().unwrap();
     for line in [
         "id = \"prod\"",
@@ -326,7 +344,7 @@ fn what_the_user_asks_for_arrives() {
         "one_in = 100",
         "    \"/dns4/prod-3.prod-nodes.apps.svc/udp/9001/quic\",",
     ] {
-        assert!(toml.lines().any(|have| have == line), "{line:?} is not in\n{toml}");
+        assert!(toml.lines().any(|rendered| rendered == line), "{line:?} is not in\n{toml}");
     }
 }
 
@@ -339,13 +357,14 @@ fn only_settings_that_a_running_node_does_not_take_up_roll_the_pods() {
     };
     let cache = json!({"replicas": 4, "tuning": {"cacheSizeMb": 256}});
     assert_ne!(hash(json!({"replicas": 4})), hash(cache));
-    let taken_up = json!({
+
+    let reloadable = json!({
         "replicas": 4,
         "tuning": {"logLevel": "debug"},
         "consensus": {"maxPendingVertices": 5000},
         "monitoring": {"traces": {"endpoint": "http://collector:4318"}},
     });
-    assert_eq!(hash(json!({"replicas": 4})), hash(taken_up));
+    assert_eq!(hash(json!({"replicas": 4})), hash(reloadable));
     assert_eq!(hash(json!({"replicas": 4})), hash(json!({"replicas": 4, "image": "other"})));
 }
 
@@ -366,6 +385,7 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
     assert!(!deletes(&restored));
     restored.status.bootstrapped = true;
     assert!(!deletes(&restored));
+
     restored.status.last_backup = Some(LastBackup {
         name: "first".into(),
         id: "id".into(),
@@ -373,10 +393,13 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
         time: Time(Timestamp::UNIX_EPOCH),
     });
     assert!(deletes(&restored));
+
     restored.status.last_backup = None;
     restored.spec.bootstrap = None;
     assert!(deletes(&restored), "the chain was backed up before, or never will be");
-    let (chain_id, time) = ("old".into(), Time(Timestamp::UNIX_EPOCH));
+
+    let chain_id = "old".into();
+    let time = Time(Timestamp::UNIX_EPOCH);
     restored.status.restored = Some(cretoai_crds::Restored { chain_id, sequence: 9, time });
     assert!(!deletes(&restored), "spec.bootstrap was removed before the first backup");
 }
@@ -389,6 +412,7 @@ fn pausing_and_resuming_pruning_restarts_nobody() {
         cluster.status.version = version;
         objects_of(&cluster)
     });
+
     let config = |objects| get(objects, Kind::ConfigMap, "prod-config");
     assert_ne!(config(&paused), config(&resumed));
     let template = |objects| &get(objects, Kind::StatefulSet, "prod")["spec"]["template"];
@@ -397,7 +421,9 @@ fn pausing_and_resuming_pruning_restarts_nobody() {
 
 #[test]
 fn another_number_of_validators_restarts_nobody() {
-    let (four, seven) = (objects(json!({"replicas": 4})), objects(json!({"replicas": 7})));
+    let four = objects(json!({"replicas": 4}));
+    let seven = objects(json!({"replicas": 7}));
+
     let set =
         |objects: &BTreeMap<Key, Value>| get(objects, Kind::StatefulSet, "prod")["spec"].clone();
     assert_eq!(set(&four)["template"], set(&seven)["template"]);
@@ -443,6 +469,7 @@ fn the_operators_labels_win() {
         requires_zone_spread: false,
         min_zones: None,
     };
+
     let set = all(&params)
         .into_iter()
         .find(|desired| desired.key.kind == Kind::StatefulSet)
@@ -502,6 +529,7 @@ fn every_port_has_one_policy_and_nothing_else_comes_in() {
         assert_eq!(spec["ingress"][0]["ports"], json!([{"port": port, "protocol": protocol}]));
         assert_eq!(spec["podSelector"]["matchLabels"][CLUSTER], "prod");
     }
+
     let operator = &policy("control")["ingress"][0]["from"];
     assert_eq!(operator.as_array().unwrap().len(), 1);
     assert_eq!(
@@ -509,6 +537,7 @@ fn every_port_has_one_policy_and_nothing_else_comes_in() {
         "creto-system"
     );
     assert_eq!(operator[0]["podSelector"]["matchLabels"]["app.kubernetes.io/name"], MANAGER);
+
     let peers = &policy("peers")["ingress"][0]["from"];
     let nodes = json!({"app.kubernetes.io/name": "cretoai-node", CLUSTER: "prod"});
     assert_eq!(peers, &json!([{"podSelector": {"matchLabels": nodes}}]));
@@ -537,7 +566,7 @@ fn no_gitops_tool_takes_what_is_retained_for_its_own() {
     assert_eq!(claim["annotations"]["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
 }
 
-/// An object as an API server admits it, with defaults filled in.
+/// Returns `object` as an API server stores it, with defaults filled in.
 fn admitted(kind: Kind, object: &Value) -> Value {
     let mut live = object.clone();
     if kind == Kind::Service {
@@ -570,6 +599,7 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
         ),
         (Kind::ServiceAccount, "prod-node", "/automountServiceAccountToken", json!(true)),
     ];
+
     let objects = objects(json!({"replicas": 4}));
     for (kind, name, pointer, value) in edits {
         let desired = DesiredObject {
@@ -578,6 +608,7 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
         };
         let live = admitted(kind, &desired.object);
         assert!(is_up_to_date(&desired, &live), "{name}");
+
         let (parent, field) = pointer.rsplit_once('/').unwrap();
         let mut edit = live.clone();
         let parent = edit.pointer_mut(parent).unwrap().as_object_mut().unwrap();
@@ -587,10 +618,11 @@ fn what_was_added_is_seen_as_well_as_what_was_changed_or_removed() {
             parent.insert(field.into(), value);
         }
         assert!(!is_up_to_date(&desired, &edit) && edited(&desired, &edit), "{pointer}");
-        // Its replacement is as wanted, with the fields that the server filled in.
-        let back = replacement(&desired, &edit);
-        assert_eq!(back.pointer(pointer), desired.object.pointer(pointer), "{pointer}");
-        assert_eq!(back["spec"]["clusterIP"], live["spec"]["clusterIP"]);
+
+        // The replacement is the desired object, with the fields that the server filled in.
+        let replaced = replacement(&desired, &edit);
+        assert_eq!(replaced.pointer(pointer), desired.object.pointer(pointer), "{pointer}");
+        assert_eq!(replaced["spec"]["clusterIP"], live["spec"]["clusterIP"]);
     }
 }
 
@@ -609,21 +641,24 @@ fn what_others_may_add_is_no_edit_and_stays() {
     live["metadata"]["resourceVersion"] = json!("7");
     live["status"] = json!({"loadBalancer": {}});
     assert!(is_up_to_date(&service, &live));
-    let back = replacement(&service, &live);
+
+    let replaced = replacement(&service, &live);
     for pointer in [
         "/metadata/labels/team",
         "/metadata/annotations/note",
         "/metadata/finalizers",
         "/metadata/resourceVersion",
     ] {
-        assert_eq!(back.pointer(pointer), live.pointer(pointer), "{pointer}");
+        assert_eq!(replaced.pointer(pointer), live.pointer(pointer), "{pointer}");
     }
-    let account = desired(Kind::ServiceAccount, "prod-node");
-    let mut live = admitted(Kind::ServiceAccount, &account.object);
+
+    let service_account = desired(Kind::ServiceAccount, "prod-node");
+    let mut live = admitted(Kind::ServiceAccount, &service_account.object);
     live["secrets"] = json!([{"name": "made-by-openshift"}]);
-    assert!(is_up_to_date(&account, &live));
-    assert_eq!(replacement(&account, &live)["secrets"], live["secrets"]);
-    // Labels of ours and owners are ours.
+    assert!(is_up_to_date(&service_account, &live));
+    assert_eq!(replacement(&service_account, &live)["secrets"], live["secrets"]);
+
+    // A change of the operator's labels or of the owners is an edit.
     let mut live = admitted(Kind::Service, &service.object);
     live["metadata"]["labels"]["app.kubernetes.io/managed-by"] = json!("me");
     assert!(!is_up_to_date(&service, &live));
@@ -635,19 +670,22 @@ fn what_others_may_add_is_no_edit_and_stays() {
 #[test]
 fn a_service_keeps_the_class_of_its_load_balancer() {
     let objects = objects(json!({"replicas": 4}));
-    let (kind, name) = (Kind::Service, "prod-api");
+    let kind = Kind::Service;
+    let name = "prod-api";
     let object = get(&objects, kind, name).clone();
     let desired = DesiredObject { key: Key { kind, name: name.into() }, object };
     let mut live = admitted(kind, &desired.object);
     live["spec"]["loadBalancerClass"] = json!("example.com/balancer");
-    let back = replacement(&desired, &live);
-    assert_eq!(back["spec"]["loadBalancerClass"], "example.com/balancer");
+
+    let replaced = replacement(&desired, &live);
+    assert_eq!(replaced["spec"]["loadBalancerClass"], "example.com/balancer");
 }
 
 #[test]
 fn an_annotation_that_the_spec_asks_for_no_more_goes() {
     let objects = objects(json!({"replicas": 4}));
-    let (kind, name) = (Kind::Service, "prod-api");
+    let kind = Kind::Service;
+    let name = "prod-api";
     let object = get(&objects, kind, name).clone();
     let desired = DesiredObject { key: Key { kind, name: name.into() }, object };
     let mut live = admitted(kind, &desired.object);
@@ -661,6 +699,7 @@ fn an_annotation_that_the_spec_asks_for_no_more_goes() {
     };
     let ours = wrote(MANAGER, &["example.com/scheme", ADMITTED]);
     live["metadata"]["managedFields"] = json!([ours, wrote("kubectl-annotate", &["note"])]);
+
     let kept = &replacement(&desired, &live)["metadata"]["annotations"];
     assert_eq!((kept.get("example.com/scheme"), &kept["note"]), (None, &json!("x")));
     assert_eq!(kept[ADMITTED], live["metadata"]["annotations"][ADMITTED]);
@@ -702,7 +741,7 @@ fn gateway_is_pinned_to_the_newest_epoch_without_a_restart() {
 #[test]
 fn a_gateway_is_made_and_clients_are_led_to_it_once_it_serves() {
     let mut world = World::alive(4);
-    let leads_to = |world: &World| {
+    let selected_app = |world: &World| {
         let service = get(&world.live, Kind::Service, "prod-api");
         let policy = get(&world.live, Kind::NetworkPolicy, "prod-api");
         let from = policy.pointer("/spec/ingress/0/from/0/podSelector").unwrap();
@@ -718,16 +757,18 @@ fn a_gateway_is_made_and_clients_are_led_to_it_once_it_serves() {
         let cluster = Cluster::new(&world.resource).unwrap();
         gateway_keys(&cluster).iter().filter(|key| world.live.contains_key(key)).count()
     };
-    assert_eq!((leads_to(&world).as_str(), gateway(&world)), ("cretoai-node", 0));
+
+    assert_eq!((selected_app(&world).as_str(), gateway(&world)), ("cretoai-node", 0));
     world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
     world.settle(1);
     assert_eq!(gateway(&world), 0, "its pods need its key");
     world.settle(1);
-    assert_eq!((leads_to(&world).as_str(), gateway(&world)), ("cretoai-node", 3));
+    assert_eq!((selected_app(&world).as_str(), gateway(&world)), ("cretoai-node", 3));
+
     // Nodes that serve the gateway alone.
     let closed = |world: &World| world.disks.values().filter(|disk| disk.gateway.is_some()).count();
     world.settle(1);
-    assert_eq!((leads_to(&world).as_str(), gateway(&world)), ("cretoai-api", 3));
+    assert_eq!((selected_app(&world).as_str(), gateway(&world)), ("cretoai-api", 3));
     assert_eq!(closed(&world), 0, "clients are led to the gateway first");
     world.settle(1);
     assert_eq!(closed(&world), 4);
@@ -735,12 +776,13 @@ fn a_gateway_is_made_and_clients_are_led_to_it_once_it_serves() {
     world.remember();
     let status = world.resource.status.as_ref().unwrap().api.clone().unwrap();
     assert_eq!((status.replicas, status.ready), (2, 2));
+
     world.resource.spec.api = None;
     world.settle(1);
-    assert_eq!((leads_to(&world).as_str(), gateway(&world)), ("cretoai-api", 3));
+    assert_eq!((selected_app(&world).as_str(), gateway(&world)), ("cretoai-api", 3));
     assert_eq!(closed(&world), 0, "the nodes serve everybody before clients are led to them");
     world.settle(1);
-    assert_eq!((leads_to(&world).as_str(), gateway(&world)), ("cretoai-node", 0));
+    assert_eq!((selected_app(&world).as_str(), gateway(&world)), ("cretoai-node", 0));
     world.remember();
     assert_eq!(world.resource.status.as_ref().unwrap().api, None);
 }
@@ -756,6 +798,7 @@ fn where_pods_have_ipv6_addresses_they_serve_both_families() {
         _ => None,
     });
     let desired: BTreeMap<Key, Value> = desired.collect();
+
     let toml = get(&desired, Kind::ConfigMap, "prod-config")["data"]["node.toml"].as_str().unwrap();
     assert!(toml.contains("listen_addr = \"[::]:9000\""), "{toml}");
     assert!(toml.contains("\"/dns/prod-3.prod-nodes.apps.svc/udp/9001/quic\""), "{toml}");
@@ -780,6 +823,7 @@ fn the_gateway_sees_the_addresses_of_clients_from_outside_if_it_is_to() {
         let api = json!({ "service": service, "tokens": { "secretName": "tokens" } });
         world.resource.spec.api = serde_json::from_value(api).unwrap();
         world.settle(4);
+
         let spec = &get(&world.live, Kind::Service, "prod-api")["spec"];
         assert_eq!((&spec["type"], &spec["externalTrafficPolicy"]), (&json!(kind), policy));
     }
@@ -796,6 +840,7 @@ fn the_gateways_pods_are_restricted_and_have_what_the_user_names() {
     });
     world.resource.spec.api = serde_json::from_value(api).unwrap();
     world.settle(4);
+
     let deployment = get(&world.live, Kind::Deployment, "prod-api");
     round_trip::<Deployment>(deployment);
     let key = world.gateway.as_ref().unwrap().public_key().fingerprint().to_string();
@@ -808,6 +853,7 @@ fn the_gateways_pods_are_restricted_and_have_what_the_user_names() {
     );
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
     assert_eq!(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault");
+
     let container = &pod["containers"][0];
     assert_eq!(container["image"], "registry.example/api:7");
     let resources = json!({
@@ -818,11 +864,12 @@ fn the_gateways_pods_are_restricted_and_have_what_the_user_names() {
     assert_eq!(security["allowPrivilegeEscalation"], false);
     assert_eq!(security["readOnlyRootFilesystem"], true);
     assert_eq!(security["capabilities"], json!({"drop": ["ALL"]}));
+
     let env: BTreeMap<&str, &str> = container["env"]
         .as_array()
         .unwrap()
         .iter()
-        .filter_map(|one| Some((one["name"].as_str()?, one["value"].as_str()?)))
+        .filter_map(|entry| Some((entry["name"].as_str()?, entry["value"].as_str()?)))
         .collect();
     assert_eq!(env["CRETO_NODE_ADDRESS"], "https://{name}.prod-nodes.apps.svc:8080");
     assert_eq!(env["CRETO_KEY"], "/etc/cretoai/key/seed");
@@ -832,6 +879,7 @@ fn the_gateways_pods_are_restricted_and_have_what_the_user_names() {
     let service = get(&world.live, Kind::Service, "prod-api");
     assert_eq!(service["spec"]["type"], "LoadBalancer");
     assert_eq!(service["metadata"]["annotations"]["example.com/scheme"], "internal");
+
     let nodes = Cluster::new(&world.resource).unwrap().names.selector();
     let labels = &deployment["spec"]["template"]["metadata"]["labels"];
     assert!(nodes.iter().any(|(key, value)| labels[key] != json!(value)), "they are no nodes");

@@ -1,4 +1,7 @@
-//! The pods: ServiceAccount, StatefulSet, PodDisruptionBudget.
+//! Renders the validators' ServiceAccount, StatefulSet and PodDisruptionBudget.
+//!
+//! Each validator is one pod with one volume. A chain of `n` validators makes progress while a
+//! quorum of them runs, and tolerates `f` faulty ones.
 
 use super::{
     RenderParams, config, metadata,
@@ -28,14 +31,15 @@ use k8s_openapi::{
     },
 };
 
-/// A number of pods or validators, of which there are at most 31.
+/// Converts a number of pods or validators, of which there are at most 31.
 fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
-/// The pods' identity towards the API server. They never call it, so there is no Role. The only
-/// token that they hold proves to the operator which pod they are: its audience is useless for
-/// anything else.
+/// Renders the pods' ServiceAccount.
+///
+/// The pods never call the API server, so there is no Role. Their only token proves to the operator
+/// which pod they are, and its audience makes it useless for anything else.
 pub(super) fn service_account(params: &RenderParams<'_>) -> ServiceAccount {
     ServiceAccount {
         metadata: params.metadata(&params.cluster.names.service_account()),
@@ -44,25 +48,28 @@ pub(super) fn service_account(params: &RenderParams<'_>) -> ServiceAccount {
     }
 }
 
-/// A drain may take a pod away only if a quorum stays. The budget names the quorum that must stay
-/// and not the `f` pods that may go, so that a node which is down already uses it up: such a node's
-/// own eviction is always allowed. With 1 or 3 nodes no pod can be drained, because the chain stops
-/// with any one of them. Validators of other owners count while they take part.
+/// Renders the budget under which a drain may evict a pod only if a quorum remains.
 ///
-/// A chain that is sized to lose a zone gives up one pod at a time, and none while another is away.
+/// The budget names the quorum that must remain and not the `f` pods that may go, so that a node
+/// which is already down uses it up. Such a node's own eviction is always allowed. With 1 or 3
+/// nodes no pod can be drained, because the chain stops without any one of them. Validators of
+/// other owners count while they participate.
+///
+/// A chain that is sized to lose a zone gives up one pod at a time, and none while another is down.
 /// Otherwise drains could take two of six validators, and the next fault would stop the chain.
 ///
-/// The selector is narrower than the StatefulSet's. A foreign pod that matches it all the same
-/// raises the minimum, so that it cannot stand in for a validator.
+/// The selector is narrower than the StatefulSet's. A foreign pod that matches it anyway raises the
+/// minimum, so that it cannot stand in for a validator.
 pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
     let names = &params.cluster.names;
     let quorum = params.quorum;
     let staying = if quorum.tolerates_extra_absence() { quorum.n - 1 } else { quorum.q };
-    let least = staying.saturating_sub(params.others) + params.foreign_pods;
+    let min_available = staying.saturating_sub(params.others) + params.foreign_pods;
+
     PodDisruptionBudget {
         metadata: params.metadata(&names.cluster),
         spec: Some(PodDisruptionBudgetSpec {
-            min_available: Some(IntOrString::Int(count(least))),
+            min_available: Some(IntOrString::Int(count(min_available))),
             selector: Some(selecting(names.retained_labels())),
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
             ..PodDisruptionBudgetSpec::default()
@@ -71,7 +78,8 @@ pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudge
     }
 }
 
-/// The pods start together. Only the operator replaces them, one at a time.
+/// Renders the StatefulSet. Its pods start together, and only the operator replaces them, one at a
+/// time.
 pub(crate) fn stateful_set(params: &RenderParams<'_>) -> StatefulSet {
     let names = &params.cluster.names;
     StatefulSet {
@@ -85,7 +93,8 @@ pub(crate) fn stateful_set(params: &RenderParams<'_>) -> StatefulSet {
                 rolling_update: None,
             }),
             revision_history_limit: Some(3),
-            // The CretoCluster owns the volumes that go with it. None goes with the StatefulSet.
+            // The CretoCluster owns the volumes that are deleted with it. The StatefulSet deletes
+            // none.
             persistent_volume_claim_retention_policy: Some(
                 StatefulSetPersistentVolumeClaimRetentionPolicy {
                     when_deleted: Some("Retain".into()),
@@ -106,6 +115,7 @@ fn claim(params: &RenderParams<'_>) -> PersistentVolumeClaim {
     let mut labels = params.cluster.names.retained_labels();
     labels.insert(CLUSTER_UID.into(), params.identity.cluster_uid.clone());
     let size = Quantity(params.claim_size.unwrap_or(&storage.size).into());
+
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".into()),
@@ -134,6 +144,7 @@ fn pod_template(params: &RenderParams<'_>) -> PodTemplateSpec {
         topology_spread_constraints: Some(constraints(params)),
         ..PodSpec::default()
     };
+
     let mut template =
         pod::template(cluster, settings, Workload::Validator, cluster.names.labels(), pod);
     pod::annotate(&mut template, CONFIG_HASH, config::hash_of_a_start(params));
@@ -150,6 +161,7 @@ fn volumes(params: &RenderParams<'_>) -> Vec<Volume> {
         }),
         ..Volume::default()
     };
+
     let token = ServiceAccountTokenProjection {
         audience: Some(token_audience(&params.identity.cluster_uid)),
         expiration_seconds: Some(3600),
@@ -169,13 +181,13 @@ fn volumes(params: &RenderParams<'_>) -> Vec<Volume> {
     vec![config, token]
 }
 
-/// The user's constraints, else hosts and zones where there are several.
+/// Returns the user's topology spread constraints, or else a spread over hosts and zones.
 fn constraints(params: &RenderParams<'_>) -> Vec<TopologySpreadConstraint> {
     let selector = params.cluster.names.selector();
     let mut constraints = params.cluster.spec.topology_spread_constraints.clone();
     if constraints.is_empty() {
         constraints = spread(&selector);
-        let over_zones = constraints.iter_mut().find(|it| it.topology_key == ZONE);
+        let over_zones = constraints.iter_mut().find(|constraint| constraint.topology_key == ZONE);
         if let Some(constraint) = over_zones.filter(|_| params.requires_zone_spread) {
             constraint.when_unsatisfiable = "DoNotSchedule".into();
             // The tainted Nodes of a lost zone must not count as an empty zone, or no validator
@@ -184,6 +196,7 @@ fn constraints(params: &RenderParams<'_>) -> Vec<TopologySpreadConstraint> {
             constraint.min_domains = params.min_zones;
         }
     }
+
     for constraint in &mut constraints {
         // Without a selector a constraint would count no pod and spread nothing.
         constraint.label_selector.get_or_insert_with(|| selecting(selector.clone()));
@@ -218,8 +231,8 @@ fn container(params: &RenderParams<'_>) -> Container {
             claims: None,
         }),
 
-        // The process alone is asked whether it lives: restarting it cannot repair a lost quorum.
-        // Opening a large store after a crash may take minutes, hence the startup probe.
+        // Liveness checks only the process, because a restart cannot repair a lost quorum. Opening
+        // a large store after a crash may take minutes, hence the startup probe.
         startup_probe: Some(probe("/health", 2, 2, 150)),
         liveness_probe: Some(probe("/health", 10, 5, 6)),
         readiness_probe: Some(probe("/ready", 2, 2, 2)),

@@ -52,10 +52,12 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Returns the preset of intervals that the flags select.
     pub(super) const fn timing(&self) -> Timing {
         if self.test_timing { Timing::TEST } else { Timing::PRODUCTION }
     }
 
+    /// Returns the wildcard address of the IP family that the operator's pod has.
     pub(super) fn listen_ip(&self) -> IpAddr {
         match self.pod_ip {
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
@@ -63,7 +65,7 @@ impl Arguments {
         }
     }
 
-    /// The scopes of the watches: each namespace once, or `None` for all namespaces together.
+    /// Returns the scopes of the watches: each namespace once, or `None` for all namespaces.
     pub(super) fn scopes(&self) -> Vec<Option<&str>> {
         let names = self.namespaces.iter().map(|name| name.trim());
         let named: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();

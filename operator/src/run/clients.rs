@@ -1,4 +1,4 @@
-//! Clients of the API server, with their timeouts and concurrency limit.
+//! The operator's clients of the API server, with their timeouts and concurrency limit.
 
 use crate::leader_election::{LONGEST, LeaseTimings};
 use anyhow::{Context as _, Result};
@@ -8,23 +8,26 @@ use tower::limit::ConcurrencyLimitLayer;
 
 /// How long connecting to the API server may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// How long the API server may take to answer a request.
+/// How long the API server may take to respond to a request.
 pub(super) const REQUEST_LIMIT: Duration = Duration::from_secs(15);
-/// How many requests the API server has at once. A pass reads some twenty objects together, and
-/// needs a connection for each.
+/// The most requests that a client has in flight. A reconcile reads some twenty objects at once,
+/// and needs a connection for each.
 pub(super) const REQUESTS: usize = 64;
 
-/// The ways to the API server. Each has connections of its own, so that a stuck one costs no other.
+/// The clients of the API server. Each has its own connections, so that a stuck one blocks no
+/// other.
 pub(super) struct Clients {
-    /// For everything that is asked once: an answer comes in time or counts as lost.
+    /// The client for ordinary requests, which time out.
     pub(super) requests: Client,
-    /// For watches, which are silent for long; the watcher itself ends one that is silent too long.
+    /// The client for watches, which may be silent for long. It has no read timeout, because the
+    /// watcher itself ends a watch that is silent for too long.
     pub(super) watches: Client,
-    /// For the lease alone.
+    /// The client for leader election.
     pub(super) lease: Client,
 }
 
 impl Clients {
+    /// Builds the clients from the kubeconfig or the pod's ServiceAccount.
     pub(super) async fn connect() -> Result<Self> {
         let config = kube::Config::infer().await.context(
             "cannot find the API server: there is neither a kubeconfig nor a ServiceAccount",
@@ -32,24 +35,27 @@ impl Clients {
         Self::of(&config, REQUEST_LIMIT)
     }
 
-    pub(super) fn of(config: &kube::Config, limit: Duration) -> Result<Self> {
-        let with = |read_timeout: Option<Duration>| -> Result<Client> {
+    /// Builds the clients from `config`, with `timeout` for ordinary requests.
+    pub(super) fn of(config: &kube::Config, timeout: Duration) -> Result<Self> {
+        let build = |read_timeout: Option<Duration>| -> Result<Client> {
             let mut config = config.clone();
             config.connect_timeout = Some(CONNECT_LIMIT);
             config.read_timeout = read_timeout;
             // The time counts from the request, not from when its connection became idle.
             config.reset_reader_on_write = true;
-            // The next pass tries again. The library would repeat an eviction that a disruption
-            // budget forbids until the pass is over.
+            // The next reconcile retries. The library would repeat an eviction that a disruption
+            // budget forbids until the reconcile times out.
             config.default_retry = false;
+
             let builder = ClientBuilder::try_from(config)
                 .context("the configuration of the API server is not usable")?;
             Ok(builder.with_layer(&ConcurrencyLimitLayer::new(REQUESTS)).build())
         };
+
         Ok(Self {
-            requests: with(Some(limit))?,
-            watches: with(None)?,
-            lease: with(Some(LeaseTimings::for_duration(LONGEST).request))?,
+            requests: build(Some(timeout))?,
+            watches: build(None)?,
+            lease: build(Some(LeaseTimings::for_duration(LONGEST).request))?,
         })
     }
 }

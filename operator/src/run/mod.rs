@@ -1,4 +1,7 @@
-//! Starting, leading and stopping.
+//! The life cycle of the operator's process.
+//!
+//! [`run`] serves the probes, waits for the CretoCluster CRD and then for the leader lease, and
+//! runs the controllers until a signal arrives or the lease is lost.
 
 mod args;
 mod clients;
@@ -33,17 +36,18 @@ use watches::{control, control_backups, in_scope};
 /// The port of /health, /ready and /metrics.
 const PORT: u16 = 8080;
 /// How often the CretoClusters are counted.
-const COUNT_PACE: Duration = Duration::from_secs(30);
+const COUNT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs until SIGTERM or SIGINT, or until the lease is lost.
+/// Runs the operator until SIGTERM or SIGINT, or until the lease is lost.
 ///
 /// # Errors
-/// If it cannot start, or lost the lease: the kubelet starts it again.
+/// If it cannot start, or has lost the lease. The kubelet then restarts it.
 pub async fn run(arguments: Arguments) -> Result<()> {
     let stop = stop_signal()?;
     if arguments.test_timing {
         warn!("--test-timing shortens the wait between restarts; do not use it in production");
     }
+
     let metrics = Metrics::new()?;
     let health = Health::new(metrics.clone());
     let listen = arguments.listen.unwrap_or_else(|| (arguments.listen_ip(), PORT).into());
@@ -54,55 +58,66 @@ pub async fn run(arguments: Arguments) -> Result<()> {
         listener,
         metrics.clone(),
         health.clone(),
-        raised(stop.clone()),
+        stopped(stop.clone()),
     ));
+
     let clients = Clients::connect().await?;
     let scopes = arguments.scopes().into_iter();
     let clusters: Vec<Api<CretoCluster>> =
         scopes.map(|scope| in_scope(&clients.requests, scope)).collect();
     tokio::select! {
-        () = definition(&clusters) => health.started(),
-        () = raised(stop.clone()) => return Ok(()),
+        () = wait_for_crd(&clusters) => health.started(),
+        () = stopped(stop.clone()) => return Ok(()),
     }
+
     let result = lead(&arguments, &clients, &clusters, metrics, &health, stop).await;
     serving.abort();
     result
 }
 
-/// The number of CretoClusters, including those that cannot be parsed. A namespace that cannot be
-/// listed, such as a deleted one, is left out. Returns nothing if that is true of all namespaces.
+/// Counts the CretoClusters, including those that cannot be parsed.
+///
+/// A namespace that cannot be listed, such as a deleted one, is skipped. Returns `None` if no
+/// namespace can be listed.
 async fn count(clusters: &[Api<CretoCluster>]) -> Option<usize> {
-    let mut all: Option<usize> = None;
+    let mut total: Option<usize> = None;
     for scope in clusters {
         match scope.list_metadata(&ListParams::default().limit(1)).await {
             Ok(list) => {
                 let more = list.metadata.remaining_item_count;
                 let more = more.and_then(|more| usize::try_from(more).ok()).unwrap_or_default();
                 let found = list.items.len().saturating_add(more);
-                all = Some(all.unwrap_or_default().saturating_add(found));
+                total = Some(total.unwrap_or_default().saturating_add(found));
             }
             Err(error) => {
                 let advice = match &error {
-                    kube::Error::Api(it) if it.code == 404 => "is the chart creto-crds installed?",
-                    kube::Error::Api(it) if it.code == 403 => "is the operator's role bound?",
+                    kube::Error::Api(status) if status.code == 404 => {
+                        "is the chart creto-crds installed?"
+                    }
+                    kube::Error::Api(status) if status.code == 403 => {
+                        "is the operator's role bound?"
+                    }
                     _ => "is the API server available?",
                 };
                 warn!(%error, "cannot list CretoClusters; {advice} retrying");
             }
         }
     }
-    all
+    total
 }
 
-/// Waits until the API server knows CretoClusters.
-async fn definition(clusters: &[Api<CretoCluster>]) {
+/// Waits until the API server can list CretoClusters.
+async fn wait_for_crd(clusters: &[Api<CretoCluster>]) {
     while count(clusters).await.is_none() {
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
 }
 
-/// Counts the CretoClusters now and then, apart from the watches, so that a watch that broke is
-/// noticed. No pass counts those with trouble once the last CretoCluster is gone.
+/// Periodically counts the CretoClusters, independently of the watches, so that a broken watch is
+/// noticed.
+///
+/// It also refreshes the gauges of unhealthy clusters, which no reconcile does once the last
+/// CretoCluster is gone.
 async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
     loop {
         context.checks.count(&context.metrics);
@@ -110,11 +125,11 @@ async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
         if let Some(count) = count(clusters).await {
             context.health.clusters(count);
         }
-        tokio::time::sleep(COUNT_PACE).await;
+        tokio::time::sleep(COUNT_INTERVAL).await;
     }
 }
 
-/// Waits for the lease, and acts while it is held.
+/// Waits for the lease, and runs the controllers while it is held.
 async fn lead(
     arguments: &Arguments,
     clients: &Clients,
@@ -128,30 +143,35 @@ async fn lead(
         .clone()
         .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
     let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
-    let terms = LeaseTimings::for_duration(Duration::from_secs(arguments.lease_seconds));
+    let timings = LeaseTimings::for_duration(Duration::from_secs(arguments.lease_seconds));
     let context = context(arguments, &clients.requests, metrics, health.clone());
-    let candidate = Candidate::new(leases, identity.clone(), terms, context.clock.clone());
+    let candidate = Candidate::new(leases, identity.clone(), timings, context.clock.clone());
+
     info!(identity, "waiting for the lease");
-    let Some(since) = candidate.acquire_unless(raised(stop.clone())).await else { return Ok(()) };
+    let Some(since) = candidate.acquire_unless(stopped(stop.clone())).await else { return Ok(()) };
     info!(identity, "leads");
     health.leads(true);
-    // A task of its own, so that no pass delays the renewal.
-    let keeper = candidate.clone();
-    let mut kept = tokio::spawn(async move { keeper.keep(since).await });
+
+    // Renew in a separate task, so that no reconcile delays the renewal.
+    let leader = candidate.clone();
+    let mut renewal = tokio::spawn(async move { leader.keep(since).await });
+
     // Each namespace has watches of its own, so that a failure in one does not delay the others.
     let controllers = join_all(arguments.scopes().into_iter().map(|scope| {
-        let clusters = control(scope, &clients.watches, Arc::clone(&context), raised(stop.clone()));
+        let clusters =
+            control(scope, &clients.watches, Arc::clone(&context), stopped(stop.clone()));
         let backups =
-            control_backups(scope, &clients.watches, Arc::clone(&context), raised(stop.clone()));
+            control_backups(scope, &clients.watches, Arc::clone(&context), stopped(stop.clone()));
         join(clusters, backups)
     }));
     let lost = tokio::select! {
         _ = controllers => None,
         () = count_on(clusters, &context) => None,
-        lost = &mut kept => Some(lost.context("the task that keeps the lease ended")?),
+        lost = &mut renewal => Some(lost.context("the task that keeps the lease ended")?),
     };
+
     health.leads(false);
-    kept.abort();
+    renewal.abort();
     if let Some(lost) = lost {
         error!(%lost, "leadership lost");
         bail!("leadership lost: {lost}");
@@ -160,6 +180,7 @@ async fn lead(
     Ok(())
 }
 
+/// Builds the context that all reconciles share.
 fn context(
     arguments: &Arguments,
     client: &Client,
@@ -178,11 +199,12 @@ fn context(
     Arc::new(Context::new(client.clone(), settings, Arc::new(Network), reporter, metrics, health))
 }
 
-/// Turns true at SIGTERM or SIGINT.
+/// Returns a flag that becomes true at SIGTERM or SIGINT.
 fn stop_signal() -> Result<watch::Receiver<bool>> {
     let (sender, receiver) = watch::channel(false);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+
     tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -190,16 +212,16 @@ fn stop_signal() -> Result<watch::Receiver<bool>> {
         }
         info!("stops");
         sender.send_replace(true);
-        // Kept, so that late listeners still hear it.
+        // Keep the sender alive, so that late receivers still see the flag.
         sender.closed().await;
     });
     Ok(receiver)
 }
 
-/// Waits until `stop` is raised.
-async fn raised(mut stop: watch::Receiver<bool>) {
-    // An error means that nobody can raise it any more: the process is about to end.
-    if stop.wait_for(|raised| *raised).await.is_err() {
+/// Waits until the flag `stop` is set.
+async fn stopped(mut stop: watch::Receiver<bool>) {
+    // An error means that nobody can set the flag any more, so the process is about to end.
+    if stop.wait_for(|is_set| *is_set).await.is_err() {
         warn!("the signal handler ended");
     }
 }

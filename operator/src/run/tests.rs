@@ -1,4 +1,4 @@
-//! Startup, clients and watches against mock API servers.
+//! Tests of startup, clients and watches against mock API servers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use super::{
@@ -15,15 +15,15 @@ use kube::runtime::{reflector, watcher};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// An API server that refuses each request as it refuses an eviction that a budget forbids.
+/// Responds to each request as the API server does to an eviction that a budget forbids.
 async fn refuse(listener: TcpListener, requests: watch::Sender<usize>) {
     loop {
         let (mut connection, _) = listener.accept().await.unwrap();
         let _ended = connection.read(&mut [0; 4096]).await.unwrap();
         requests.send_modify(|count| *count += 1);
-        let answer = "HTTP/1.1 429 Too Many Requests\r\nContent-Length: 2\r\nConnection: \
+        let response = "HTTP/1.1 429 Too Many Requests\r\nContent-Length: 2\r\nConnection: \
                       close\r\n\r\n{}";
-        connection.write_all(answer.as_bytes()).await.unwrap();
+        connection.write_all(response.as_bytes()).await.unwrap();
     }
 }
 
@@ -39,6 +39,7 @@ async fn a_refused_request_is_told_and_not_repeated() {
     let (count, requests) = watch::channel(0);
     let server = tokio::spawn(refuse(listener, count));
     let pods = Api::<Pod>::default_namespaced(clients.requests);
+
     assert!(pods.evict("prod-0", &kube::api::EvictParams::default()).await.is_err());
     assert_eq!(*requests.borrow(), 1);
     server.abort();
@@ -75,23 +76,24 @@ async fn a_namespace_that_cannot_be_listed_costs_only_itself() {
     let server = tokio::spawn(async move {
         for _ in 0..3 {
             let (request, send) = handle.next_request().await.unwrap();
-            let (status, answer) = if request.uri().path().contains("/tenant/") {
+            let (status, response) = if request.uri().path().contains("/tenant/") {
                 let list = json!({
                     "apiVersion": "v1", "kind": "List", "metadata": { "remainingItemCount": 2 },
                     "items": [{ "metadata": { "name": "prod" } }],
                 });
                 (200, list)
             } else {
-                let refusal = json!({
+                let forbidden = json!({
                     "apiVersion": "v1", "kind": "Status", "status": "Failure", "code": 403,
                     "reason": "Forbidden", "message": "no role",
                 });
-                (403, refusal)
+                (403, forbidden)
             };
-            let answer = Body::from(serde_json::to_vec(&answer).unwrap());
-            send.send_response(Response::builder().status(status).body(answer).unwrap());
+            let response = Body::from(serde_json::to_vec(&response).unwrap());
+            send.send_response(Response::builder().status(status).body(response).unwrap());
         }
     });
+
     assert_eq!(count(&clusters).await, Some(3));
     assert_eq!(count(&clusters[..1]).await, None);
     server.await.unwrap();
@@ -107,10 +109,12 @@ async fn the_backups_of_a_cluster_that_is_gone_are_not_counted() {
     let health = Health::new(metrics.clone());
     let context = context(&arguments, &client, metrics.clone(), health);
     let clusters = [Api::<CretoCluster>::default_namespaced(client)];
+
     tokio::select! {
         () = count_on(&clusters, &context) => {}
         _ = requests.next_request() => {}
     }
+
     assert_eq!(metrics.backups_unhealthy.get(), 0);
 }
 
@@ -119,6 +123,7 @@ async fn a_port_that_is_taken_ends_the_start() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let listen = listener.local_addr().unwrap().to_string();
     let arguments = ["operator", "--node-image", "none", "--listen", &listen];
+
     let error = run(Arguments::parse_from(arguments)).await.unwrap_err();
     assert!(error.to_string().contains(&listen), "{error}");
 }
@@ -128,18 +133,20 @@ async fn the_api_server_has_no_more_requests_at_once_than_allowed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let clients = clients(&listener, REQUEST_LIMIT);
     let pods = Api::<Pod>::default_namespaced(clients.requests);
-    let answers = join_all((0..2 * REQUESTS).map(|_| pods.get("prod-0")));
-    let asked = async {
-        let mut unanswered = Vec::new();
-        while unanswered.len() < REQUESTS {
-            unanswered.push(listener.accept().await.unwrap());
+
+    let responses = join_all((0..2 * REQUESTS).map(|_| pods.get("prod-0")));
+    let accept_all = async {
+        let mut pending = Vec::new();
+        while pending.len() < REQUESTS {
+            pending.push(listener.accept().await.unwrap());
         }
         tokio::time::timeout(Duration::from_millis(100), listener.accept()).await.is_err()
     };
     let others_wait = tokio::select! {
-        _ = answers => false,
-        others_wait = asked => others_wait,
+        _ = responses => false,
+        others_wait = accept_all => others_wait,
     };
+
     assert!(others_wait);
 }
 
@@ -151,13 +158,14 @@ async fn every_watch_begins_with_a_short_page() {
     let arguments = Arguments::parse_from(["operator", "--node-image", "none"]);
     let health = Health::new(metrics.clone());
     let context = context(&arguments, &client, metrics, health);
+
     let listed = async {
-        let mut unanswered = Vec::new();
-        while unanswered.len() < 12 {
-            let (request, answer) = requests.next_request().await.unwrap();
+        let mut pending = Vec::new();
+        while pending.len() < 12 {
+            let (request, send) = requests.next_request().await.unwrap();
             let uri = request.uri().to_string();
             assert!(uri.contains(&format!("limit={PAGE}")), "{uri}");
-            unanswered.push(answer);
+            pending.push(send);
         }
     };
     let all_began = tokio::select! {
@@ -165,6 +173,7 @@ async fn every_watch_begins_with_a_short_page() {
         () = control_backups(None, &client, context, std::future::pending()) => false,
         () = listed => true,
     };
+
     assert!(all_began);
 }
 
@@ -174,14 +183,15 @@ async fn the_writers_of_fields_are_not_kept() {
         "name": "prod", "resourceVersion": "7", "managedFields": [{ "manager": "kubectl" }],
     }});
     let cluster: CachedCluster = serde_json::from_value(cluster).unwrap();
-    let (known, writer) = reflector::store();
+    let (store, writer) = reflector::store();
     let events =
         [watcher::Event::Init, watcher::Event::InitApply(cluster), watcher::Event::InitDone];
-    let told = changes(futures::stream::iter(events.map(Ok)), writer).count().await;
-    assert_eq!(told, 1);
-    let kept = known.state().remove(0);
-    assert_eq!(kept.metadata.resource_version.as_deref(), Some("7"));
-    assert_eq!(kept.metadata.managed_fields, None);
+
+    let triggers = changes(futures::stream::iter(events.map(Ok)), writer).count().await;
+    assert_eq!(triggers, 1);
+    let cached = store.state().remove(0);
+    assert_eq!(cached.metadata.resource_version.as_deref(), Some("7"));
+    assert_eq!(cached.metadata.managed_fields, None);
 }
 
 #[tokio::test]
@@ -198,22 +208,24 @@ async fn the_status_of_a_backup_calls_for_no_pass() {
         backup("1", 1, "Pending"),
         backup("1", 1, "Running"),
         backup("1", 2, "Running"),
-        // It was deleted and made again.
+        // It was deleted and recreated.
         backup("2", 1, "Pending"),
     ];
-    let (_known, writer) = reflector::store();
-    let told = spec_changes(futures::stream::iter(events), writer).count().await;
-    assert_eq!(told, 3);
+
+    let (_store, writer) = reflector::store();
+    let triggers = spec_changes(futures::stream::iter(events), writer).count().await;
+    assert_eq!(triggers, 3);
 }
 
 #[tokio::test]
 async fn a_request_that_nobody_answers_ends() {
-    // The system takes connections for it, and no one reads them.
+    // The kernel accepts connections to this listener, and nobody reads them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let clients = clients(&listener, Duration::from_millis(50));
     let pods = Api::<Pod>::default_namespaced(clients.requests);
-    let answer = tokio::time::timeout(Duration::from_secs(5), pods.get("prod-0")).await;
-    assert!(answer.expect("it waiting for ever").is_err());
+
+    let response = tokio::time::timeout(Duration::from_secs(5), pods.get("prod-0")).await;
+    assert!(response.expect("it waiting for ever").is_err());
 }
 
 #[test]

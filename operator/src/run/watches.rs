@@ -1,4 +1,7 @@
-//! The two controllers and the watches that trigger them.
+//! The kube-rs controllers of CretoClusters and CretoBackups, and the watches that trigger them.
+//!
+//! The CretoCluster controller watches only metadata, which is enough to notice a change. A
+//! reconcile reads the objects themselves from the API server.
 
 use crate::{
     backup,
@@ -33,18 +36,18 @@ use serde::de::DeserializeOwned;
 use std::{sync::Arc, time::Duration};
 use tracing::warn;
 
-/// How many objects a watch lists at a time when it begins. All watches begin together, and most of
-/// an object's metadata are notes of who wrote which field.
+/// The page size of a watch's initial list. It is small, because all watches start together, and
+/// `managedFields` makes even an object's metadata large.
 pub(super) const PAGE: u32 = 50;
-/// How many backups are looked at at once.
-const BACKUPS: u16 = 8;
-/// No message about a watch has more characters.
-const MAX_ERROR: usize = 300;
+/// How many CretoBackups are reconciled at once.
+const BACKUP_CONCURRENCY: u16 = 8;
+/// The number of characters after which the error of a watch is truncated.
+const MAX_ERROR_CHARS: usize = 300;
 
-/// The part of a CretoCluster that is kept between passes.
+/// The part of a CretoCluster that is cached between reconciles.
 pub(super) type CachedCluster = PartialObjectMeta<CretoCluster>;
 
-/// A CretoBackup, or why it cannot be read.
+/// A CretoBackup, or the reason why it cannot be parsed.
 pub(super) type AnyBackup = DeserializeGuard<CretoBackup>;
 
 /// Runs the controller of CretoClusters until `stop`.
@@ -56,7 +59,7 @@ pub(super) async fn control(
 ) {
     let health = context.health.clone();
     let ours = ours();
-    let (known, writer) = reflector::store();
+    let (store, writer) = reflector::store();
     let clusters = watcher(metadata::<CretoCluster>(client, scope), all());
     let stop = {
         let context = Arc::clone(&context);
@@ -65,7 +68,8 @@ pub(super) async fn control(
             context.workers.close();
         }
     };
-    let passes = Controller::for_stream(changes(clusters, writer), known)
+
+    let reconciles = Controller::for_stream(changes(clusters, writer), store)
         .with_config(Config::default().debounce(Duration::from_millis(200)))
         .watches(metadata::<Pod>(client, scope), ours.clone(), cluster_of(&context))
         .watches(metadata::<StatefulSet>(client, scope), ours.clone(), cluster_of(&context))
@@ -78,7 +82,7 @@ pub(super) async fn control(
         .watches(metadata::<PersistentVolumeClaim>(client, scope), ours, cluster_of(&context))
         .graceful_shutdown_on(stop)
         .run(reconcile, on_error, context);
-    drive(passes, &health).await;
+    drive(reconciles, &health).await;
 }
 
 /// Runs the controller of CretoBackups until `stop`.
@@ -89,56 +93,61 @@ pub(super) async fn control_backups(
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let health = context.health.clone();
-    let (known, writer) = reflector::store();
+    let (store, writer) = reflector::store();
     let backups = watcher(guarded::<CretoBackup>(client, scope), all());
-    let passes = Controller::for_stream(spec_changes(backups, writer), known)
-        .with_config(Config::default().concurrency(BACKUPS))
+
+    let reconciles = Controller::for_stream(spec_changes(backups, writer), store)
+        .with_config(Config::default().concurrency(BACKUP_CONCURRENCY))
         .owns(guarded::<Job>(client, scope), ours())
         .graceful_shutdown_on(stop)
         .run(backup::reconcile::reconcile, backup::reconcile::on_error, context);
-    drive(passes, &health).await;
+    drive(reconciles, &health).await;
 }
 
-/// A watch of all objects of a kind.
+/// Configures a watch of all objects of a kind.
 fn all() -> watcher::Config {
     watcher::Config::default().page_size(PAGE)
 }
 
-/// A watch of the operator's own objects.
+/// Configures a watch of the objects that the operator manages.
 fn ours() -> watcher::Config {
     all().labels(&format!("app.kubernetes.io/managed-by={MANAGER}"))
 }
 
-/// The changes of CretoClusters. `known` gets their metadata without the notes of who wrote which
-/// field, which are most of it.
+/// Returns the stream of changed CretoClusters, and caches their metadata through `writer`.
+///
+/// The cache omits `managedFields`, which is most of the metadata.
 pub(super) fn changes(
     clusters: impl Stream<Item = watcher::Result<watcher::Event<CachedCluster>>>,
-    known: Writer<CachedCluster>,
+    writer: Writer<CachedCluster>,
 ) -> impl Stream<Item = watcher::Result<CachedCluster>> {
     let clusters =
         clusters.modify(|cluster: &mut CachedCluster| cluster.metadata.managed_fields = None);
-    clusters.reflect(known).applied_objects()
+    clusters.reflect(writer).applied_objects()
 }
 
-/// The CretoBackups that are new or have another spec. The operator writes each status itself. One
-/// that tells how far a backup is would otherwise call for the next pass at once.
+/// Returns the stream of CretoBackups that are new or have a changed spec.
+///
+/// The operator writes each status itself, and a progress update would otherwise trigger the next
+/// reconcile at once.
 pub(super) fn spec_changes(
     backups: impl Stream<Item = watcher::Result<watcher::Event<AnyBackup>>>,
-    known: Writer<AnyBackup>,
+    writer: Writer<AnyBackup>,
 ) -> impl Stream<Item = watcher::Result<AnyBackup>> {
-    let backups = backups.reflect(known).applied_objects();
+    let backups = backups.reflect(writer).applied_objects();
     backups.predicate_filter(predicates::generation, PredicateConfig::default())
 }
 
-/// Has a controller make its passes until it ends, and tells of its failed watches. The controller
-/// itself begins those anew, and `on_error` told of failed passes.
+/// Drives a controller until it ends, and reports its failed watches.
+///
+/// The controller itself restarts those, and `on_error` has already reported failed reconciles.
 async fn drive<T, E: std::error::Error + 'static>(
-    passes: impl Stream<Item = Result<T, controller::Error<E, watcher::Error>>>,
+    reconciles: impl Stream<Item = Result<T, controller::Error<E, watcher::Error>>>,
     health: &Health,
 ) {
-    let mut passes = std::pin::pin!(passes);
-    while let Some(pass) = passes.next().await {
-        if let Err(controller::Error::QueueError(error)) = pass {
+    let mut reconciles = std::pin::pin!(reconciles);
+    while let Some(result) = reconciles.next().await {
+        if let Err(controller::Error::QueueError(error)) = result {
             let error = watch_message(&error);
             warn!(error, "a watch failed; retrying");
             health.watch_failed(error);
@@ -146,8 +155,8 @@ async fn drive<T, E: std::error::Error + 'static>(
     }
 }
 
-/// The error of a watch, cut short: some errors carry whole answers, with the resources of
-/// everybody.
+/// Formats the error of a watch with its causes. It is truncated, because some errors carry a whole
+/// response, with everybody's resources.
 fn watch_message(error: &watcher::Error) -> String {
     let mut message = error.to_string();
     let mut source = std::error::Error::source(error);
@@ -158,14 +167,15 @@ fn watch_message(error: &watcher::Error) -> String {
         }
         source = cause.source();
     }
-    if message.chars().count() > MAX_ERROR {
-        message = message.chars().take(MAX_ERROR).chain("...".chars()).collect();
+
+    if message.chars().count() > MAX_ERROR_CHARS {
+        message = message.chars().take(MAX_ERROR_CHARS).chain("...".chars()).collect();
     }
     message
 }
 
-/// The metadata of the objects of kind `K`. More is not needed to know that something changed, and
-/// nothing in an object can keep its metadata from being read.
+/// Returns an API for the metadata of the objects of kind `K`. That is enough to notice a change,
+/// and nothing in an object can keep its metadata from being parsed.
 fn metadata<K>(client: &Client, namespace: Option<&str>) -> Api<PartialObjectMeta<K>>
 where
     K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
@@ -173,7 +183,7 @@ where
     in_scope(client, namespace)
 }
 
-/// The objects of kind `K`; one that cannot be read costs only itself.
+/// Returns an API for the objects of kind `K`, in which a malformed object fails no other.
 fn guarded<K>(client: &Client, namespace: Option<&str>) -> Api<DeserializeGuard<K>>
 where
     K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
@@ -181,6 +191,7 @@ where
     in_scope(client, namespace)
 }
 
+/// Returns an API for `namespace`, or for all namespaces if that is `None`.
 pub(super) fn in_scope<K>(client: &Client, namespace: Option<&str>) -> Api<K>
 where
     K: kube::Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
@@ -191,14 +202,17 @@ where
     )
 }
 
-/// Finds the CretoCluster that an object belongs to, by the label that all of them carry: also
-/// those that outlive it. Notes that there is news of it.
+/// Returns a mapper from an object to its CretoCluster, which also records the change, so that the
+/// next reconcile is not skipped.
+///
+/// It uses the cluster label, which even objects that outlive the CretoCluster carry.
 fn cluster_of<K: ResourceExt>(
     context: &Arc<Context>,
 ) -> impl Fn(K) -> Option<ObjectRef<CachedCluster>> + Send + Sync + use<K> {
     let context = Arc::clone(context);
     move |object| {
-        let (namespace, name) = (object.namespace()?, object.labels().get(CLUSTER)?);
+        let namespace = object.namespace()?;
+        let name = object.labels().get(CLUSTER)?;
         context.changes.record(&namespace, name);
         Some(ObjectRef::new(name).within(&namespace))
     }

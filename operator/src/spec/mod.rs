@@ -1,8 +1,17 @@
-//! From the CretoCluster as the API server holds it to a cluster that the builders can rely on.
+//! Validates a CretoCluster and fills in its defaults: the first stage of a reconcile.
 //!
-//! The CRD's schema and rules refuse bad input already; what stands here is checked again, because
-//! a CRD may be older or newer than this operator, and it must never act on a number that it does
-//! not understand.
+//! The result is a [`Cluster`], on which all later stages rely. The CRD's schema and rules already
+//! reject bad input. It is checked again here, because the CRD may be older or newer than this
+//! operator, which must never act on a value that it does not understand.
+//!
+//! # Terms
+//!
+//! - The admin key signs changes of the validators. It is in a Secret, or in an external signer.
+//! - A shared chain has several owners, each of whom runs some validators and has an admin key.
+//! - The gateway is the HTTP server between clients and validators.
+//! - The destination is the bucket for backups, and a recovery file holds what a restore needs to
+//!   read it. A standby has no chain yet, and waits for a restore.
+//! - A successor is a chain that was restored from this one, and takes over from it.
 
 pub(crate) mod placement;
 
@@ -47,14 +56,14 @@ pub struct Settings {
     pub timing: Timing,
 }
 
-/// A cluster whose input is good.
+/// A validated CretoCluster, with its defaults and its last status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
-    /// Names of its objects.
+    /// The names of the cluster's objects.
     pub names: Names,
-    /// UID of the CretoCluster.
+    /// The UID of the CretoCluster.
     pub uid: String,
-    /// Generation of its spec.
+    /// The generation of the spec.
     pub generation: i64,
     /// The spec in effect, with its defaults. Here an absent gateway, certificate, key or archiver
     /// means that there is none.
@@ -65,9 +74,9 @@ pub struct Cluster {
     pub safeguards: Safeguards,
     /// The Secret in which the operator generates the backup key, if it does.
     pub generated_key: Option<String>,
-    /// Whether that key is not used yet, because no recovery file has it.
+    /// Whether the generated backup key is not used yet, because no recovery file has it.
     pub key_is_pending: bool,
-    /// Validators that are pods of this cluster.
+    /// The number of validators that are pods of this cluster.
     pub replicas: usize,
     /// Validators on machines outside of Kubernetes, each with a proof that verifies.
     pub external: Vec<GenesisMember>,
@@ -76,40 +85,41 @@ pub struct Cluster {
     /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
     /// node restarts.
     pub accepts_disruption: bool,
-    /// The protocol version that a person asks for.
+    /// The protocol version that the user has pinned with an annotation.
     pub protocol: Option<u32>,
-    /// What the last recovery file holds, if one was saved.
+    /// The digests of the last recovery file's content, if one was saved.
     pub recovery_file: Option<Digests>,
-    /// The replacement of a chain without a quorum, which may be an earlier chain by now.
+    /// The request to replace a chain that has lost its quorum. It may concern an earlier chain.
     pub replacement: Option<Replacement>,
     /// Why the manifest does not control the spec, with the fix.
     pub ownership_fault: Option<String>,
-    /// Why `spec` has an earlier affinity in place of the one that the resource names.
+    /// Why `spec` has an earlier affinity instead of the one that the resource names.
     pub placement_fault: Option<String>,
-    /// The status after the last pass.
+    /// The status that the last reconcile wrote.
     pub status: CretoClusterStatus,
 }
 
-/// Why nothing is done.
+/// The reason why a spec is invalid. The operator then only reports it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
     /// An object without name, namespace or UID does not come from an API server.
     #[error("the CretoCluster has no {0}; it did not come from an API server")]
     Unnamed(&'static str),
-    /// A count that makes no chain.
+    /// No chain can have this number of replicas.
     #[error(
         "spec.replicas is {0}, but must be 1 (development) or 3 to 31; set 4, the least that \
         tolerates one faulty node"
     )]
     Replicas(i32),
-    /// A text that is no public key.
+    /// The signer's public key is malformed.
     #[error(
         "spec.keys.admin.signer.publicKey is not the base64 of {} bytes; write the ML-DSA-87 \
         public key of the signer",
         PublicKey::SIZE
     )]
     SignerKey,
-    /// The Secret of another key, which does not outlive the CretoCluster as the admin key has to.
+    /// The admin key's Secret is that of another key, which does not outlive the CretoCluster as
+    /// the admin key has to.
     #[error(
         "spec.keys.admin.secretName is {0}, which has another key of this cluster and is deleted \
         with it; name a Secret of yours"
@@ -123,7 +133,8 @@ pub enum SpecError {
         other field"
     )]
     Members,
-    /// An owner who leaves can no longer give the order by which its own admin key goes.
+    /// An owner expels itself. Once it has left, it could not submit the reconfiguration that
+    /// removes its own admin key.
     #[error(
         "spec.members.expels must name another owner; to leave the chain, have one of the others \
         name you"
@@ -143,27 +154,27 @@ pub enum SpecError {
         whole entry, and node.id in its node.toml is the name"
     )]
     External {
-        /// The name.
+        /// The name of the machine.
         name: String,
         /// The name of the chain, which the proof is about.
         chain: String,
     },
-    /// Pods and machines that together make no chain.
+    /// Pods and external machines add up to a number of validators that no chain can have.
     #[error(
         "spec.replicas and spec.members.external make {0} validators, and a chain starts with 1 or \
         3 to {MAX_MEMBERS}; change one of the two"
     )]
     Count(usize),
-    /// A gateway that would believe nothing, because it reaches too few validators.
+    /// The gateway could confirm nothing, because it would reach too few validators.
     #[error(
         "the gateway needs matching responses from {needed} validators, and reaches only the \
         {pods} pods; raise spec.replicas, remove a part of spec.members.external, or set \
         spec.api.disabled to true"
     )]
     Gateway {
-        /// How many validators have to report the same.
+        /// The number of validators whose responses have to match.
         needed: usize,
-        /// How many of them are pods.
+        /// The number of validators that are pods.
         pods: usize,
     },
     /// An affinity in `spec.placement` that a pod cannot have.
@@ -174,19 +185,19 @@ pub enum SpecError {
     /// The spec leaves out fields that protect the ledger on its volumes.
     #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
     Omissions(Vec<Omission>),
-    /// A pin that cannot be read. Ignoring it would raise the chain for good.
+    /// The pinned protocol version is malformed. Ignoring it would upgrade the chain irreversibly.
     #[error("the annotation {PROTOCOL_VERSION} is {0:?}; write a number, such as \"3\"")]
     Protocol(String),
-    /// A name that does not fit its pods.
+    /// The name is too long for the names of its pods.
     #[error("metadata.name {0:?} has more than 40 characters; choose a shorter name")]
     Name(String),
 }
 
 impl Cluster {
-    /// Checks `cluster`.
+    /// Validates `cluster`, and fills in its defaults.
     ///
     /// # Errors
-    /// The first field that is wrong, with the fix.
+    /// The first invalid field, with the fix.
     pub fn new(cluster: &CretoCluster) -> Result<Self, SpecError> {
         let name = cluster.metadata.name.clone().ok_or(SpecError::Unnamed("name"))?;
         let namespace =
@@ -195,6 +206,7 @@ impl Cluster {
         if name.len() > 40 {
             return Err(SpecError::Name(name));
         }
+
         let replicas = match cluster.spec.replicas {
             // Other owners run the other validators.
             2 if cluster.spec.members.is_some() => 2,
@@ -203,62 +215,72 @@ impl Cluster {
             }
             other => return Err(SpecError::Replicas(other)),
         };
+
         let resolved = safeguards::resolve(cluster);
         if !resolved.omissions.is_empty() {
             return Err(SpecError::Omissions(resolved.omissions));
         }
         let mut spec = without_pending_key(&resolved);
-        let exchanges = spec.keys.replaces_admin();
-        if spec.owners().is_some() && (spec.api.is_some() || spec.bootstrap.is_some() || exchanges)
+
+        let replaces_admin = spec.keys.replaces_admin();
+        if spec.owners().is_some()
+            && (spec.api.is_some() || spec.bootstrap.is_some() || replaces_admin)
         {
             return Err(SpecError::Members);
         }
         if spec.members.as_ref().is_some_and(|members| members.expels.as_ref() == Some(&name)) {
             return Err(SpecError::Expels);
         }
-        if let Some(wrong) = spec.members.as_ref().and_then(wrong_address) {
-            return Err(SpecError::Address(wrong.to_owned()));
+        if let Some(address) = spec.members.as_ref().and_then(invalid_address) {
+            return Err(SpecError::Address(address.to_owned()));
         }
+
         let names = Names::new(namespace, name);
-        let external = machines(spec.external(), &names)?;
-        // A restored chain begins without them.
+        let external = external_validators(spec.external(), &names)?;
+        // The genesis of a restored chain has no external validators.
         let was_restored = cluster.status.as_ref().is_some_and(|status| status.restored.is_some());
-        let first = if spec.bootstrap.is_some() || was_restored { 0 } else { external.len() };
+        let in_genesis = if spec.bootstrap.is_some() || was_restored { 0 } else { external.len() };
         if spec.owners().is_none()
-            && (replicas + first == 2 || replicas + external.len() > MAX_MEMBERS)
+            && (replicas + in_genesis == 2 || replicas + external.len() > MAX_MEMBERS)
         {
-            return Err(SpecError::Count(replicas + first));
+            return Err(SpecError::Count(replicas + in_genesis));
         }
+
         let protocol = cluster.status.as_ref().and_then(|status| status.protocol_version);
-        let protocol = protocol.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
+        let protocol = protocol.and_then(|version| u32::try_from(version).ok()).unwrap_or(1);
         let size = replicas + external.len();
         let needed = Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w;
         if spec.api.is_some() && needed > replicas {
             return Err(SpecError::Gateway { needed, pods: replicas });
         }
-        let of_operator = [names.control_key(), names.gateway_key()];
+
+        let operator_secrets = [names.control_key(), names.gateway_key()];
         let admin = spec.keys.admin.as_ref().and_then(|admin| admin.secret_name.as_ref());
-        if let Some(secret) = admin.filter(|secret| of_operator.contains(secret)) {
+        if let Some(secret) = admin.filter(|secret| operator_secrets.contains(secret)) {
             return Err(SpecError::AdminSecret(secret.clone()));
         }
         let signer = cluster.spec.keys.signer();
         let signer_key =
             signer.map(|signer| key_of(signer).ok_or(SpecError::SignerKey)).transpose()?;
+
         let generation = cluster.metadata.generation.unwrap_or_default();
         let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
         let pinned = annotation(PROTOCOL_VERSION)
             .map(|text| text.trim().parse().map_err(|_| SpecError::Protocol(text.clone())));
+
+        // An invalid affinity is fatal only if there is no record of the last valid ones.
         let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
         let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
         let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
-            Some((component, why)) if running.is_none() => {
-                return Err(SpecError::Affinity(component.into(), why));
+            Some((component, message)) if running.is_none() => {
+                return Err(SpecError::Affinity(component.into(), message));
             }
-            fault => fault.map(|(component, why)| {
-                let invalid = SpecError::Affinity(component.into(), why);
-                format!("{invalid}; until then, those pods keep their last valid affinity")
+            fault => fault.map(|(component, message)| {
+                let error = SpecError::Affinity(component.into(), message);
+                format!("{error}; until then, those pods keep their last valid affinity")
             }),
         };
+
         Ok(Self {
             placement_fault,
             names,
@@ -283,26 +305,28 @@ impl Cluster {
         })
     }
 
-    /// Whether the chain is being replaced, so that it must acknowledge nothing more.
+    /// Returns true if the chain is being replaced, so that it must acknowledge no more writes.
     #[must_use]
     pub fn is_being_replaced(&self) -> bool {
         let replaced = self.replacement.as_ref().map(|replacement| &replacement.chain_id);
         replaced.is_some() && replaced == self.status.chain_id.as_ref()
     }
 
-    /// Whether the spec asks for hibernation. A new cluster is bootstrapped first.
+    /// Returns true if the spec asks for hibernation. A new cluster is bootstrapped first.
     const fn wants_hibernation(&self) -> bool {
         self.spec.hibernate && self.status.bootstrapped
     }
 
-    /// Whether hibernation or the replacement of the chain keeps clients out.
+    /// Returns true if hibernation or the replacement of the chain keeps clients out.
     #[must_use]
     pub fn refuses_clients(&self) -> bool {
         self.wants_hibernation() || self.is_being_replaced()
     }
 
-    /// Whether hibernation waits for the archive. A chain with other members goes on without this
-    /// cluster, so it has no last record to wait for.
+    /// Returns true if hibernation waits for the last record to be archived.
+    ///
+    /// A chain with other members goes on without this cluster, so it has no last record to wait
+    /// for.
     #[must_use]
     pub fn drains(&self) -> bool {
         let archives = self.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
@@ -313,29 +337,29 @@ impl Cluster {
         self.wants_hibernation() && archives && self.spec.members.is_none() && !is_drained
     }
 
-    /// The reason of the condition Hibernated, which records how far hibernation has come.
+    /// Returns the reason of the condition Hibernated, which records the progress of hibernation.
     #[must_use]
     pub fn hibernation_reason(&self) -> Option<&str> {
-        let condition = self.status.conditions.iter().find(|it| it.type_ == "Hibernated");
-        condition.map(|condition| condition.reason.as_str())
+        self.condition("Hibernated").map(|condition| condition.reason.as_str())
     }
 
-    /// Whether all pods are to be stopped.
+    /// Returns true if all pods are to be stopped.
     #[must_use]
     pub fn hibernates(&self) -> bool {
         self.wants_hibernation() && !self.drains()
     }
 
-    /// Whether `spec.backup.waitForRestore` or `standby` applies. One of several owners cannot
-    /// restore a chain.
+    /// Returns true if `spec.backup.waitForRestore` or `standby` applies. Neither does on a shared
+    /// chain, which one owner alone cannot restore.
     #[must_use]
     pub fn waits_for_restore(&self) -> bool {
-        self.spec.backup.iter().any(|it| it.wait_for_restore == Some(true) || it.standby.is_some())
-            && self.spec.bootstrap.is_none()
-            && self.spec.owners().is_none()
+        let mut backup = self.spec.backup.iter();
+        let is_requested =
+            backup.any(|backup| backup.wait_for_restore == Some(true) || backup.standby.is_some());
+        is_requested && self.spec.bootstrap.is_none() && self.spec.owners().is_none()
     }
 
-    /// Whether the cluster is a standby that nobody has restored yet.
+    /// Returns true if the cluster is a standby that nobody has restored yet.
     #[must_use]
     pub fn is_standby(&self) -> bool {
         self.spec.backup.iter().any(|backup| backup.standby.is_some())
@@ -343,37 +367,40 @@ impl Cluster {
             && !self.status.bootstrapped
     }
 
-    /// Whether the gateway is to refuse writes once the chain has a successor.
+    /// Returns true if the gateway is to refuse writes once the chain has a successor.
     #[must_use]
     pub fn fences(&self) -> bool {
-        self.spec.api.is_some() && self.continuous().is_some_and(|it| it.fence == Some(true))
+        self.spec.api.is_some()
+            && self.continuous().is_some_and(|continuous| continuous.fence == Some(true))
     }
 
-    /// The condition of this type after the last reconcile.
+    /// Returns the condition of this type, as the last reconcile wrote it.
     #[must_use]
     pub fn condition(&self, kind: &str) -> Option<&Condition> {
         self.status.conditions.iter().find(|condition| condition.type_ == kind)
     }
 
-    /// Whether the client list is maintained. With backups, it also carries the settings. Once
-    /// authentication is off, one more reconcile revokes the clients.
+    /// Returns true if the operator maintains the Secret that lists the gateway's clients.
+    ///
+    /// With backups, that list also carries the settings. Once authentication is off, one more
+    /// reconcile revokes the clients.
     #[must_use]
     pub fn has_client_list(&self) -> bool {
         self.authenticates() || self.spec.backup.is_some() || self.condition(CREDENTIALS).is_some()
     }
 
-    /// `spec.backup.continuous`.
+    /// Returns `spec.backup.continuous`, the settings of the archiver.
     #[must_use]
     pub fn continuous(&self) -> Option<&Continuous> {
         self.spec.backup.as_ref()?.continuous.as_ref()
     }
 
-    /// `spec.api.clients`.
+    /// Returns the clients in `spec.api.clients`.
     pub fn clients(&self) -> impl Iterator<Item = &ApiClient> {
         self.spec.api.iter().flat_map(|api| api.clients.iter().flatten())
     }
 
-    /// The Secrets with the keys of the backup destination, and of the one to restore from.
+    /// Returns the Secrets with the keys of the backup destination, and of the one to restore from.
     #[must_use]
     pub fn encryption_secrets(&self) -> Vec<String> {
         let backup = self.portable_spec.backup.iter().map(|backup| &backup.destination);
@@ -385,7 +412,7 @@ impl Cluster {
             .collect()
     }
 
-    /// The condition EarlierLedger, if it is about this generation of the spec.
+    /// Returns the condition EarlierLedger, if it concerns this generation of the spec.
     #[must_use]
     pub fn earlier_ledger(&self) -> Option<&Condition> {
         self.status.conditions.iter().find(|condition| {
@@ -394,65 +421,66 @@ impl Cluster {
         })
     }
 
-    /// Whether the destination may hold a ledger to restore. Neither a genesis nor credentials are
-    /// generated meanwhile.
+    /// Returns true if the destination may hold a ledger to restore. Neither a genesis nor
+    /// credentials are generated meanwhile.
     #[must_use]
     pub fn awaits_destination(&self) -> bool {
         let may_hold = self.earlier_ledger().is_none_or(|condition| condition.status != "False");
         self.is_standby() || (self.waits_for_restore() && !self.status.bootstrapped && may_hold)
     }
 
-    /// Whether clients can have credentials.
+    /// Returns true if clients can have credentials.
     #[must_use]
     pub fn authenticates(&self) -> bool {
         self.spec.api.iter().any(|api| api.authenticates())
     }
 
-    /// Whether a new ledger refuses writes until its generated backup key is saved.
+    /// Returns true if a new ledger refuses writes until its generated backup key is saved.
     #[must_use]
     pub const fn holds_writes(&self) -> bool {
         !self.safeguards.accepts_writes
     }
 
-    /// Whether no client may reach a node directly, from the node's first start on.
+    /// Returns true if no client may reach a node directly, from the node's first start on.
     #[must_use]
     pub fn closes_nodes(&self) -> bool {
         self.authenticates() || self.holds_writes()
     }
 
-    /// Whether nothing is uploaded, because the ledger's only backup key is not saved.
+    /// Returns true if nothing is uploaded, because the ledger's only backup key is not saved.
     #[must_use]
     pub const fn holds_uploads(&self) -> bool {
         self.key_is_pending && self.safeguards.backups.is_none()
     }
 
-    /// Whether a generated backup key may exist only in this namespace.
+    /// Returns true if a generated backup key may exist only in this namespace.
     #[must_use]
     pub fn has_unsaved_key(&self) -> bool {
         let saved = self.condition(RECOVERY_FILE);
         self.generated_key.is_some() && saved.is_none_or(|found| found.reason == KEY_NOT_SAVED)
     }
 
-    /// The command that saves the first recovery file.
+    /// Returns the command that saves the first recovery file.
     #[must_use]
     pub fn save_command(&self) -> String {
         format!("kubectl creto recovery-file {} -n {}", self.names.cluster, self.names.namespace)
     }
 
-    /// Whether the nodes have a retention limit.
+    /// Returns true if the nodes have a retention limit.
     #[must_use]
     pub fn limits_records(&self) -> bool {
         self.spec.limits_records()
     }
 
-    /// `spec.storage.records.requireArchived`, or its default.
+    /// Returns `spec.storage.records.requireArchived`, which defaults to true.
     #[must_use]
     pub fn requires_archived(&self) -> bool {
         let records = self.spec.storage.records.as_ref();
-        records.and_then(|kept| kept.require_archived).unwrap_or(true)
+        records.and_then(|records| records.require_archived).unwrap_or(true)
     }
 
-    /// Whether the nodes have reported a supported release, and no other image is being rolled out.
+    /// Returns true if the nodes have reported a supported release, and no other image is being
+    /// rolled out.
     #[must_use]
     pub fn runs_supported_image(&self) -> bool {
         let has_version = self.status.version.is_some();
@@ -461,22 +489,22 @@ impl Cluster {
             && version::too_old_nodes_message(&self.status).is_none()
     }
 
-    /// Whether the spec names another image than all nodes ran last.
+    /// Returns true if the spec names another image than all nodes ran last.
     #[must_use]
     pub fn is_changing_image(&self) -> bool {
         self.spec.image.is_some() && self.spec.image != self.status.image
     }
 
-    /// Whether a history reader runs. It has the image that all nodes ran last.
+    /// Returns true if a history reader is to run. It uses the image that all nodes ran last, so
+    /// that has to be known.
     #[must_use]
     pub fn serves_history(&self) -> bool {
-        let continuous = self.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
-        continuous.is_some_and(|it| it.history.is_some())
+        self.continuous().is_some_and(|continuous| continuous.history.is_some())
             && self.spec.api.is_some()
             && version::of_nodes(&self.status).is_some()
     }
 
-    /// Name of the Secret with the admin key, unless a signer holds the key.
+    /// Returns the name of the Secret that has the admin key, unless a signer holds the key.
     #[must_use]
     pub fn admin_secret(&self) -> String {
         let admin = self.spec.keys.admin.as_ref();
@@ -484,20 +512,21 @@ impl Cluster {
         named.unwrap_or_else(|| self.names.admin_key())
     }
 
-    /// Whether the user brings the admin key. The operator then neither makes nor deletes it.
+    /// Returns true if the user supplies the admin key. The operator then neither creates nor
+    /// deletes it.
     #[must_use]
     pub fn brings_admin_key(&self) -> bool {
         self.signer_key.is_some() || self.admin_secret() != self.names.admin_key()
     }
 
-    /// The name of the chain. If it has several owners, this is the name that they agreed on.
+    /// Returns the name of the chain. For a shared chain, it is the one that the owners agreed on.
     #[must_use]
     pub fn chain(&self) -> String {
         let members = self.spec.members.as_ref();
-        members.and_then(|it| it.chain.clone()).unwrap_or_else(|| self.names.chain())
+        members.and_then(|members| members.chain.clone()).unwrap_or_else(|| self.names.chain())
     }
 
-    /// How many nodes a decision needs, and how many may fail.
+    /// Returns how many of the spec's validators a decision needs, and how many may fail.
     #[must_use]
     pub const fn quorum(&self) -> Quorum {
         Quorum::new(self.replicas + self.external.len(), FaultModel::Byzantine)
@@ -521,13 +550,18 @@ fn without_pending_key(resolved: &Resolved) -> CretoClusterSpec {
     spec
 }
 
-/// The key that a signer has, as the spec says.
+/// Decodes the public key that the spec gives for a signer.
 pub(crate) fn key_of(signer: &AdminSigner) -> Option<PublicKey> {
     PublicKey::from_slice(&decode_base64(&signer.public_key)?)
 }
 
-/// Reads the validators on machines outside of Kubernetes.
-fn machines(listed: &[ExternalMember], names: &Names) -> Result<Vec<GenesisMember>, SpecError> {
+/// Parses the validators on machines outside of Kubernetes.
+///
+/// Each needs a unique name that no pod can have, a unique key, and a proof that it holds the key.
+fn external_validators(
+    listed: &[ExternalMember],
+    names: &Names,
+) -> Result<Vec<GenesisMember>, SpecError> {
     let chain = names.chain();
     let mut machines: Vec<GenesisMember> = Vec::new();
     for ExternalMember { name, public_key, proof } in listed {
@@ -535,9 +569,10 @@ fn machines(listed: &[ExternalMember], names: &Names) -> Result<Vec<GenesisMembe
         let proof = decode_base64(proof).and_then(|bytes| Signature::from_slice(&bytes));
         let message = Genesis::possession_message(&chain, name);
         let proven = key.zip(proof).filter(|(key, proof)| MlDsa87.verify(key, &message, proof));
+
         let is_pod = name.starts_with(&format!("{}-", names.cluster));
         let is_new =
-            |key: &PublicKey| machines.iter().all(|one| one.name != *name && one.key != *key);
+            |key: &PublicKey| machines.iter().all(|other| other.name != *name && other.key != *key);
         let Some((key, proof)) = proven.filter(|(key, _)| !is_pod && is_new(key)) else {
             return Err(SpecError::External { name: name.clone(), chain });
         };
@@ -546,18 +581,19 @@ fn machines(listed: &[ExternalMember], names: &Names) -> Result<Vec<GenesisMembe
     Ok(machines)
 }
 
-/// The first address that is not valid. The rules of the CRD only check its form.
-fn wrong_address(members: &Members) -> Option<&str> {
+/// Returns the first invalid address. The rules of the CRD check only its form.
+fn invalid_address(members: &Members) -> Option<&str> {
     let is_own = |text: &&str| {
         let address = text.parse::<SocketAddrV4>();
         address.is_ok_and(|address| address.port() != 0 && !address.ip().is_unspecified())
     };
     let is_peer = |text: &&str| text.parse::<PeerAddress>().is_ok();
+
     let own = members.address.as_deref().filter(|text| !is_own(text));
     own.or_else(|| members.peers.iter().map(String::as_str).find(|text| !is_peer(text)))
 }
 
-/// Address of a pod's port 9000.
+/// Returns the address of a pod's control port.
 #[must_use]
 pub const fn control_address(ip: IpAddr) -> SocketAddr {
     SocketAddr::new(ip, crate::names::CONTROL_PORT)
@@ -629,7 +665,9 @@ mod tests {
             let members = json!({ "chain": "trade", "address": address, "peers": [peer] });
             Cluster::new(&resource(json!({ "replicas": 1, "members": members }))).err()
         };
-        let (own, peer) = ("203.0.113.7:9001", "/dns/creto.bob.example/udp/9001/quic");
+        let own = "203.0.113.7:9001";
+        let peer = "/dns/creto.bob.example/udp/9001/quic";
+
         assert_eq!(with(own, peer), None);
         assert_eq!(with(own, "/ip6/fd00::1/udp/9001/quic"), None);
         for wrong in ["203.0.113.777:9001", "203.0.113.7:90010", "0.0.0.0:9001"] {
@@ -665,11 +703,13 @@ mod tests {
         };
         let [one, other, pod] =
             ["vm-1", "vm-2", "prod-4"].map(|name| machine(name, ("apps/prod", name)));
+
         let too_many = Err(SpecError::Count(32));
         let counts = [(3, Ok(4)), (2, Ok(3)), (1, Err(SpecError::Count(2))), (31, too_many)];
         for (replicas, expected) in counts {
             assert_eq!(with(replicas, std::slice::from_ref(&one)), expected);
         }
+
         let of_other_chain = machine("vm-1", ("apps/other", "vm-1"));
         let of_other_name = machine("vm-2", ("apps/prod", "vm-1"));
         // Two machines never share a key.
@@ -682,7 +722,8 @@ mod tests {
     #[test]
     fn a_gateway_reaches_enough_validators_beside_the_machines() {
         let machine = |n: u8| {
-            let (own, name) = (key(n), format!("vm-{n}"));
+            let own = key(n);
+            let name = format!("vm-{n}");
             let proof = own.sign(&Genesis::possession_message("apps/prod", &name));
             json!({
                 "name": name,
@@ -695,6 +736,7 @@ mod tests {
             let spec = json!({ "replicas": 3, "api": {}, "members": { "external": machines } });
             Cluster::new(&resource(spec)).err()
         };
+
         assert_eq!(with(2), None);
         assert_eq!(with(3), Some(SpecError::Gateway { needed: 4, pods: 3 }));
     }

@@ -9,9 +9,10 @@ use cretoai_crds::{CretoClusterSpec, CretoClusterStatus, conditions::kind::READY
 use k8s_openapi::api::core::v1::Affinity;
 use serde_json::{Map, Value, json};
 
-/// A component whose affinity is invalid, and why.
+/// The name of a component whose affinity is invalid, and the error message.
 pub(crate) type Fault = (&'static str, String);
 
+/// Returns an error message if `given` does not parse as an `Affinity`, or has an unknown field.
 fn fault(given: &Value) -> Option<String> {
     match serde_path_to_error::deserialize::<_, Affinity>(given) {
         Ok(parsed) => drift::difference(given, &json!(parsed))
@@ -34,28 +35,30 @@ pub(crate) fn keep_accepted(
         ("jobs", &mut placements.jobs),
     ] {
         let Some(placement) = placement else { continue };
-        if let Some(why) = placement.affinity.as_ref().and_then(fault) {
+        if let Some(message) = placement.affinity.as_ref().and_then(fault) {
             placement.affinity = accepted.and_then(|all| all.get(component)).cloned();
-            first.get_or_insert((component, why));
+            first.get_or_insert((component, message));
         }
     }
     first
 }
 
-/// Whether a status tells which affinities are in use. It does not before the bootstrap, or if an
-/// operator of 0.5, which records none, has refused the spec since its last valid version.
+/// Returns true if the status shows which affinities are in use.
+///
+/// It does not before the bootstrap, or if an operator of 0.5, which records none, has rejected the
+/// spec since its last valid version.
 pub(crate) fn is_recorded(status: &CretoClusterStatus) -> bool {
     let mut ready = status.conditions.iter().filter(|condition| condition.type_ == READY);
-    let is_refused = ready.any(|ready| ready.reason == "InvalidSpec");
-    status.bootstrapped && (status.accepted_affinities.is_some() || !is_refused)
+    let is_rejected = ready.any(|ready| ready.reason == "InvalidSpec");
+    status.bootstrapped && (status.accepted_affinities.is_some() || !is_rejected)
 }
 
-/// The value of `status.acceptedAffinities` for a validated spec.
+/// Returns the value of `status.acceptedAffinities` for a validated spec.
 pub(crate) fn accepted(spec: &CretoClusterSpec) -> Option<Value> {
     let placements = json!(spec.placement);
     let components = placements.as_object().into_iter().flatten();
     let affinities: Map<_, _> = components
-        .filter_map(|(name, own)| Some((name.clone(), own.get("affinity")?.clone())))
+        .filter_map(|(name, placement)| Some((name.clone(), placement.get("affinity")?.clone())))
         .collect();
     (!affinities.is_empty()).then(|| affinities.into())
 }

@@ -1,26 +1,27 @@
-//! The chain: its epochs, and the nodes that vote in them.
+//! The chain of a simulated [`World`]: its epochs, each with one set of validators, and the nodes
+//! that vote in them.
 
 use super::World;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Change, FaultModel, Member, PublicKey, Quorum, Sequence};
 
 impl World {
-    /// Voters that nobody is about to end.
+    /// Counts the voters whose pods are not terminating.
     pub(crate) fn staying(&self) -> usize {
         self.voters().iter().filter(|ordinal| self.pods[ordinal].terminating.is_none()).count()
     }
 
-    /// Whether the key on a volume is that of the pod's validator.
+    /// Returns true if the key on the pod's volume is that of the validator with the pod's name.
     pub(super) fn is_validator(&self, ordinal: usize) -> bool {
         let (Some(disk), Some(epoch)) = (self.disks.get(&ordinal), self.epoch()) else {
             return false;
         };
         let name = format!("prod-{ordinal}");
         let mut members = epoch.validators.members.iter();
-        members.any(|one| one.name == name && one.key == *disk.key.public_key())
+        members.any(|member| member.name == name && member.key == *disk.key.public_key())
     }
 
-    /// Nodes that really vote.
+    /// Returns the ordinals of the nodes that actually vote, whatever the operator sees.
     pub(crate) fn voters(&self) -> Vec<usize> {
         let votes = |ordinal: &usize| {
             self.disks.get(ordinal).is_some_and(|disk| disk.chain.is_some())
@@ -33,35 +34,39 @@ impl World {
             .collect()
     }
 
-    /// The quorum of the present epoch; before birth, that of the spec.
+    /// Returns the quorum of the current epoch, or that of the spec before the bootstrap.
     pub(crate) fn quorum(&self) -> Quorum {
-        let asked = usize::try_from(self.resource.spec.replicas).unwrap();
+        let replicas = usize::try_from(self.resource.spec.replicas).unwrap();
         self.epoch().map_or_else(
-            || Quorum::new(asked, FaultModel::Byzantine),
+            || Quorum::new(replicas, FaultModel::Byzantine),
             |epoch| epoch.validators.quorum(),
         )
     }
 
+    /// Counts the voters, including those of other owners.
     pub(crate) fn participating(&self) -> usize {
         self.voters().len() + self.others.len()
     }
 
-    /// The newest sequence of the chain.
+    /// Returns the chain's newest sequence number.
     pub(super) fn head(&self) -> u64 {
         self.disks.values().map(|disk| disk.sequence).max().unwrap_or(0)
     }
 
-    /// The chain's newest epoch, once it is born.
+    /// Returns the chain's newest epoch, once it is bootstrapped.
     pub(crate) fn epoch(&self) -> Option<&ProvenEpoch> {
         self.epochs.last()
     }
 
-    /// The chain executes a change, whoever ordered it.
+    /// Executes a membership change, whoever submitted it, and starts the next epoch.
     pub(crate) fn execute(&mut self, change: &Change) {
-        let (head, epoch) = (self.head(), self.epoch().unwrap());
-        let (mut next, before) = (epoch.clone(), epoch.validators.clone());
+        let head = self.head();
+        let epoch = self.epoch().unwrap();
+        let mut next = epoch.clone();
+        let before = epoch.validators.clone();
         let validators = &mut next.validators;
         validators.epoch = before.epoch.next();
+
         if let Some(key) = change.new_key() {
             assert!(next.used.insert(key.fingerprint()), "the chain takes no key twice");
         }
@@ -71,10 +76,12 @@ impl World {
             let disk = self.disks.values().find(|disk| disk.key.public_key() == key).unwrap();
             assert!(disk.sequence + 64 >= head, "who joins follows the chain");
         }
+
         match change {
             Change::Add { name, key } => {
                 assert!(before.members.iter().all(|member| member.name != *name));
-                let (id, since) = (validators.next_id, validators.epoch);
+                let id = validators.next_id;
+                let since = validators.epoch;
                 validators.members.push(Member { id, name: name.clone(), key: key.clone(), since });
                 validators.next_id = id.next();
             }
@@ -82,7 +89,8 @@ impl World {
             Change::Replace { id, key } => {
                 let since = validators.epoch;
                 let member = validators.members.iter_mut().find(|member| member.id == *id).unwrap();
-                (member.key, member.since) = (key.clone(), since);
+                member.key = key.clone();
+                member.since = since;
             }
             Change::Rotate { id, key } => {
                 let member = validators.members.iter_mut().find(|member| member.id == *id).unwrap();
@@ -96,13 +104,15 @@ impl World {
             Change::Upgrade { protocol } => validators.protocol = *protocol,
             other => panic!("{other:?}"),
         }
-        let stays = |name: &str| next.validators.members.iter().any(|one| one.name == name);
+
+        let stays = |name: &str| next.validators.members.iter().any(|member| member.name == name);
         let names = before.members.iter().map(|member| member.name.clone());
         next.left = names.filter(|name| !stays(name)).collect();
         next.opened_at = Sequence(head);
         let number = next.validators.epoch.0;
         self.epochs.push(next);
-        // Those that are up see it, also the one that leaves.
+
+        // Every connected node learns of the new epoch, even one that leaves.
         for (ordinal, pod) in &self.pods {
             if pod.up && !pod.isolated {
                 self.disks.get_mut(ordinal).unwrap().epoch = number;

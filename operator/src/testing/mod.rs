@@ -1,5 +1,8 @@
-//! A world without Kubernetes: objects, volumes, pods and nodes in memory, moved by the plan's own
-//! steps.
+//! A simulated cluster for tests of the plan and the status, without an API server.
+//!
+//! A [`World`] holds objects, volumes, pods and the chain in memory. `view` shows it as a reconcile
+//! would observe it, `steps` applies the steps of a plan to it, `ticks` advances time, and `chain`
+//! models the validators. This file also has fixtures for specs and node reports.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod chain;
@@ -51,6 +54,7 @@ pub(crate) fn settings() -> Settings {
     }
 }
 
+/// Returns the CretoCluster `apps/prod` with this spec.
 pub(crate) fn resource(spec: Value) -> CretoCluster {
     let spec: CretoClusterSpec = serde_json::from_value(spec).unwrap();
     let mut resource = CretoCluster::new("prod", spec);
@@ -79,11 +83,12 @@ pub(crate) fn opted_out(resource: &CretoCluster) -> CretoCluster {
     resource
 }
 
+/// Returns the validated cluster of `spec`, with everything turned off that it does not mention.
 pub(crate) fn cluster(spec: Value) -> Cluster {
     Cluster::new(&opted_out(&resource(spec))).unwrap()
 }
 
-/// The common part of the Jobs of backup `b`, at the place that the spec names.
+/// Returns the builder for the Jobs of backup `b`, with the spec's destination.
 pub(crate) fn builder<'a>(cluster: &'a Cluster, settings: &'a Settings) -> JobBuilder<'a> {
     JobBuilder {
         cluster,
@@ -96,7 +101,8 @@ pub(crate) fn builder<'a>(cluster: &'a Cluster, settings: &'a Settings) -> JobBu
     }
 }
 
-/// A node's account: its chain hashes are `family-sequence`.
+/// Returns the status of a healthy validator. Its chain hashes are `{family}-{sequence}`, so nodes
+/// of different families disagree.
 pub(crate) fn report(name: &str, sequence: u64, family: &str) -> NodeStatus {
     let hash = |sequence: u64| format!("{family}-{sequence}");
     let recent = (sequence.saturating_sub(63).max(1)..=sequence)
@@ -118,7 +124,7 @@ pub(crate) fn report(name: &str, sequence: u64, family: &str) -> NodeStatus {
     }
 }
 
-/// A member as a node hears it that is connected to it.
+/// Returns a peer as a node that is connected to it reports it.
 pub(crate) fn peer(name: &str, sequence: u64) -> PeerStatus {
     PeerStatus { name: name.into(), connected: true, sequence, last_seen_ms: Some(100) }
 }
@@ -127,11 +133,12 @@ pub(crate) fn key(seed: u8) -> SecretKey {
     SecretKey::from_seed(&[seed; 32]).unwrap()
 }
 
-/// The offer of another owner for the chain `trade`. The admin key has this `seed`, and its nodes
-/// have the following ones.
+/// Returns another owner's offer of keys for the genesis of the shared chain `trade`. The admin key
+/// has this `seed`, and the owner's `count` nodes have the following ones.
 pub(crate) fn offer(owner: &str, seed: u8, count: u8) -> Offer {
     let member = |ordinal: u8| {
-        let (name, key) = (format!("{owner}-{ordinal}"), key(seed + 1 + ordinal));
+        let name = format!("{owner}-{ordinal}");
+        let key = key(seed + 1 + ordinal);
         let proof = key.sign(&Genesis::possession_message("trade", &name));
         GenesisMember { name, key: key.public_key().clone(), proof }
     };
@@ -151,39 +158,39 @@ pub(crate) struct Disk {
     pub(crate) key: SecretKey,
     pub(crate) chain: Option<String>,
     pub(crate) sequence: u64,
-    /// The key that takes the place of the other when the node starts.
+    /// The key that replaces the current one when the node restarts.
     pub(crate) next: Option<SecretKey>,
-    /// The epoch that it knows.
+    /// The newest epoch that the node knows.
     pub(crate) epoch: u64,
-    /// Whether it goes with the CretoCluster.
+    /// Whether the volume is deleted with the CretoCluster.
     pub(crate) owned: bool,
-    /// Whether it is marked as that of a validator that left.
+    /// Whether the volume is marked as that of a validator that left.
     pub(crate) retired: bool,
-    /// The gateway's key, if port 8080 serves it alone.
+    /// The gateway's key, if the client port admits only that key.
     pub(crate) gateway: Option<Hash>,
 }
 
-/// A pod, as it really is.
+/// The true state of a pod, of which the operator may see only a part.
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) uid: String,
     pub(crate) revision: String,
     pub(crate) up: bool,
-    /// The control key that it admits.
+    /// The fingerprint of the control key that the node admits.
     pub(crate) admits: String,
-    /// Whether the operator reaches it.
+    /// Whether the operator can reach the node.
     pub(crate) reachable: bool,
-    /// Whether its peers hear it.
+    /// Whether the node is cut off from its peers.
     pub(crate) isolated: bool,
-    /// Ticks until it is up.
+    /// The ticks until the node is up.
     pub(crate) starting: u32,
-    /// When it was made.
+    /// When the pod was created.
     pub(crate) created_ms: u64,
-    /// Since when the kubelet calls it ready.
+    /// Since when the kubelet has reported the pod as ready.
     pub(crate) ready_since_ms: Option<u64>,
-    /// How often its container was started again.
+    /// How often the container was restarted.
     pub(crate) restarts: u32,
-    /// Ticks until it is gone, once it is being deleted; it answers and votes until then.
+    /// The ticks until a deleted pod is gone. It responds and votes until then.
     pub(crate) terminating: Option<u32>,
 }
 
@@ -191,35 +198,40 @@ pub(crate) struct Running {
 #[derive(Clone)]
 pub(crate) struct World {
     pub(crate) resource: CretoCluster,
+    /// The admin key, the UID that it was created for, and whether the CretoCluster owns its
+    /// Secret.
     pub(crate) admin: Option<(SecretKey, Option<String>, bool)>,
     pub(crate) control: Option<SecretKey>,
     pub(crate) gateway: Option<SecretKey>,
+    /// The genesis, the UID that it was created for, and whether the CretoCluster owns its
+    /// ConfigMap.
     pub(crate) genesis: Option<(Arc<SignedGenesis>, String, bool)>,
     pub(crate) live: BTreeMap<Key, Value>,
     pub(crate) disks: BTreeMap<usize, Disk>,
     pub(crate) pods: BTreeMap<usize, Running>,
+    /// How often a genesis was created.
     pub(crate) bootstraps: u32,
-    /// The chain's epochs, once it is born.
+    /// The chain's epochs, one for each set of validators, once it is bootstrapped.
     epochs: Vec<ProvenEpoch>,
-    /// The validators that are noted on the genesis.
+    /// The validators in the annotation on the genesis.
     pub(crate) noted: Option<BTreeSet<usize>>,
-    /// The image that is noted there.
+    /// The image in the annotation on the genesis.
     noted_image: Option<String>,
-    /// The safeguards that are noted there.
+    /// The safeguards in the annotation on the genesis.
     noted_safeguards: Option<String>,
-    /// Keys that may copy the chain.
+    /// The keys of learners, which may copy the chain without voting.
     pub(crate) admitted: BTreeSet<Hash>,
-    /// Keys against which the chain holds proof.
+    /// The keys against which the chain holds proof of misbehaviour.
     pub(crate) accused: BTreeSet<Hash>,
-    /// The files of the chain's owners.
+    /// The files that the owners of a shared chain exchange.
     pub(crate) ceremony: Ceremony,
     /// The validators of other owners that take part.
     pub(crate) others: BTreeSet<String>,
     /// Keys of machines outside of Kubernetes that copy the chain.
     pub(crate) guests: BTreeSet<Hash>,
-    /// Pods whose volumes go with them.
+    /// The pods whose volumes are deleted with them.
     doomed: BTreeSet<usize>,
-    /// The time.
+    /// The simulated time, in Unix milliseconds.
     pub(crate) now_ms: u64,
     counter: u64,
 }
@@ -251,7 +263,7 @@ impl World {
         }
     }
 
-    /// A world whose chain is born and whose nodes all take part.
+    /// Returns a world whose chain is bootstrapped and whose nodes all participate.
     pub(crate) fn alive(replicas: usize) -> Self {
         let mut world = Self::new(json!({ "replicas": replicas }));
         world.settle(60);
@@ -284,6 +296,7 @@ impl World {
         Timestamp::from_millisecond(i64::try_from(self.now_ms).unwrap()).unwrap()
     }
 
+    /// Returns a number that this world has not used before.
     fn fresh(&mut self) -> u64 {
         self.counter += 1;
         self.counter
@@ -308,7 +321,7 @@ impl World {
         plan(&self.view(), &settings(), self.now_ms)
     }
 
-    /// Ticks and passes without faults.
+    /// Alternates reconciles and ticks, without faults.
     pub(crate) fn settle(&mut self, ticks: u32) {
         for _ in 0..ticks {
             for step in self.plan().steps {
@@ -318,12 +331,12 @@ impl World {
         }
     }
 
-    /// Whether a volume is gone, or goes with its pod.
+    /// Returns true if a volume is gone, or will be deleted with its pod.
     pub(crate) fn loses_a_volume(&self) -> bool {
         !self.doomed.is_empty() || self.pods.keys().any(|ordinal| !self.disks.contains_key(ordinal))
     }
 
-    /// The CretoCluster is deleted and made again; what is retained stays.
+    /// Deletes and recreates the CretoCluster. The retained objects stay.
     pub(crate) fn recreate(&mut self) {
         self.resource.metadata.uid = Some(format!("uid-{}", 1000 + self.fresh()));
         self.resource.status = None;
@@ -333,7 +346,7 @@ impl World {
     }
 }
 
-/// All objects of a cluster before its chain is born.
+/// Renders all objects of a cluster before its chain is bootstrapped.
 pub(crate) fn objects(spec: Value) -> BTreeMap<Key, Value> {
     objects_of(&cluster(spec))
 }

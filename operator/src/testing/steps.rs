@@ -1,4 +1,6 @@
-//! What the steps of a plan do to a world.
+//! Applies the steps of a plan to a simulated [`World`], as the API server and the nodes would.
+//!
+//! It also asserts that each step is legitimate, for example that no chain is ever overwritten.
 
 use super::{Running, World, key};
 use crate::{
@@ -18,9 +20,9 @@ use serde_json::json;
 use std::sync::Arc;
 
 impl World {
-    /// The change that an order makes. A node always returns the same next key.
-    fn change(&mut self, order: &Reconfiguration) -> Change {
-        match &order.change {
+    /// Returns the change that a reconfiguration makes. A node always returns the same next key.
+    fn change(&mut self, reconfiguration: &Reconfiguration) -> Change {
+        match &reconfiguration.change {
             ReconfigurationKind::Joins(change, _) | ReconfigurationKind::Change(change) => {
                 change.clone()
             }
@@ -37,12 +39,14 @@ impl World {
         }
     }
 
-    /// Lets the chain execute an order, if the chain can decide and the order is of its epoch.
-    fn carry_out(&mut self, order: &Reconfiguration) {
-        let lives = self.participating() >= self.quorum().q;
-        let change = self.change(order);
+    /// Checks the signatures of a reconfiguration, and executes it if the chain has a quorum and is
+    /// still in its epoch.
+    fn reconfigure(&mut self, reconfiguration: &Reconfiguration) {
+        let has_quorum = self.participating() >= self.quorum().q;
+        let change = self.change(reconfiguration);
         let epoch = self.epoch().unwrap();
-        if let Some(SignedReconfig { reconfig, admins, consents, .. }) = &order.signed {
+
+        if let Some(SignedReconfig { reconfig, admins, consents, .. }) = &reconfiguration.signed {
             let message = reconfig.signing_message(epoch.chain);
             assert_eq!(reconfig.change, change, "what the owners signed");
             epoch.validators.admins.verify(&message, admins, &MlDsa87).unwrap();
@@ -56,12 +60,13 @@ impl World {
         } else {
             assert_eq!(epoch.validators.admins.required, 1);
         }
-        if lives && order.epoch == epoch.validators.epoch {
+
+        if has_quorum && reconfiguration.epoch == epoch.validators.epoch {
             self.execute(&change);
         }
     }
 
-    /// Does a step as the API server and the nodes would.
+    /// Applies one step.
     pub(crate) fn take(&mut self, step: &Step) {
         match step {
             Step::CreateAdminKey => {
@@ -110,7 +115,7 @@ impl World {
                 let mut genesis = genesis.as_ref().clone();
                 genesis.protocol = cretoai_types::GENESIS_PROTOCOL;
                 let signed = SignedGenesis::sign(genesis, &[admin]);
-                self.found(signed);
+                self.bootstrap(signed);
             }
             Step::WriteOffer(offer) => {
                 self.ceremony.offers.retain(|old| old.owner() != offer.owner());
@@ -121,13 +126,14 @@ impl World {
                 let signatures = genesis.admins.sign(&genesis.signing_message(), &[admin]);
                 self.ceremony.signatures.extend(signatures);
             }
-            Step::KeepGenesis(genesis) => self.found(genesis.as_ref().clone()),
+            Step::KeepGenesis(genesis) => self.bootstrap(genesis.as_ref().clone()),
             Step::PushGenesis { to, genesis, learner } => {
                 let ordinal = ordinal(&to.pod);
                 assert_eq!(*learner, !self.is_validator(ordinal));
-                let only = self.resource.spec.api.as_ref().and_then(|_| initial_key(&self.view()));
+                let gateway_key =
+                    self.resource.spec.api.as_ref().and_then(|_| initial_key(&self.view()));
                 let disk = self.disks.get_mut(&ordinal).unwrap();
-                disk.gateway = only.or(disk.gateway);
+                disk.gateway = gateway_key.or(disk.gateway);
                 assert_eq!(disk.key.public_key(), &to.key);
                 let chain = genesis.genesis.chain_id().to_string();
                 assert!(
@@ -140,22 +146,25 @@ impl World {
             Step::AdmitLearners { learners, .. } => {
                 self.admitted.extend(learners.iter().map(PublicKey::fingerprint));
             }
-            Step::Reconfigure(order) => {
+            Step::Reconfigure(reconfiguration) => {
                 if self.admin.is_some() {
-                    self.carry_out(order);
+                    self.reconfigure(reconfiguration);
                 }
             }
-            Step::RequestSignatures(order) => {
-                let change = self.change(order);
-                let (epoch, admin) = (self.epoch().unwrap(), &self.admin.as_ref().unwrap().0);
-                let order = Reconfig::new(order.epoch, self.now_ms + 86_400_000, change);
+            Step::RequestSignatures(reconfiguration) => {
+                let change = self.change(reconfiguration);
+                let epoch = self.epoch().unwrap();
+                let admin = &self.admin.as_ref().unwrap().0;
+                let reconfig =
+                    Reconfig::new(reconfiguration.epoch, self.now_ms + 86_400_000, change);
                 let policy = policy_with(admin.public_key(), epoch);
-                let signed = SignedReconfig::new(order, epoch.chain, &policy, &[admin]);
+                let signed = SignedReconfig::new(reconfig, epoch.chain, &policy, &[admin]);
                 self.ceremony.orders.insert("prod.order".into(), signed);
             }
-            Step::SignReconfiguration(order) => {
-                let (epoch, admin) = (self.epoch().unwrap(), &self.admin.as_ref().unwrap().0);
-                let (admins, message) = share_of(admin.public_key(), order, epoch);
+            Step::SignReconfiguration(reconfiguration) => {
+                let epoch = self.epoch().unwrap();
+                let admin = &self.admin.as_ref().unwrap().0;
+                let (admins, message) = share_of(admin.public_key(), reconfiguration, epoch);
                 let signatures = admins.sign(&message, &[admin]);
                 if epoch.validators.admins.holds(admin.public_key()) {
                     self.ceremony.signatures.extend(signatures);
@@ -182,8 +191,8 @@ impl World {
         }
     }
 
-    /// Begins the chain. Checks that our nodes have the keys of the genesis, and empty volumes.
-    fn found(&mut self, signed: SignedGenesis) {
+    /// Starts the chain. Asserts that our nodes have the keys of the genesis, and empty volumes.
+    fn bootstrap(&mut self, signed: SignedGenesis) {
         signed.verify(&MlDsa87).expect("a valid genesis");
         let names = self.cluster().names;
         for member in &signed.genesis.members {
@@ -196,6 +205,7 @@ impl World {
             );
             assert_eq!(self.disks[&ordinal].chain, None, "an empty volume");
         }
+
         let template = self.stateful_set().and_then(|set| set.pointer("/spec/template/spec"));
         let image = template.and_then(|pod| pod["containers"][0]["image"].as_str());
         self.noted_image = image.map(str::to_string);
@@ -205,19 +215,20 @@ impl World {
         self.genesis = Some((Arc::new(signed), uid, true));
     }
 
-    /// Whether the API server lets the pod be evicted: one that is not ready always, any other if
-    /// as many ready pods stay as the PodDisruptionBudget asks.
+    /// Returns true if the API server would evict the pod: always if it is not ready, and otherwise
+    /// if as many ready pods remain as the PodDisruptionBudget requires.
     pub(crate) fn evictable(&self, ordinal: usize) -> bool {
         let ready = |pod: &Running| pod.ready_since_ms.is_some() && pod.terminating.is_none();
-        let stay = self.pods.iter().filter(|(at, pod)| **at != ordinal && ready(pod)).count();
+        let remaining =
+            self.pods.iter().filter(|(other, pod)| **other != ordinal && ready(pod)).count();
         let key = Key { kind: Kind::PodDisruptionBudget, name: "prod".into() };
         let budget = self.live.get(&key).and_then(|object| object["spec"]["minAvailable"].as_u64());
-        let least = budget.map_or(0, |least| usize::try_from(least).unwrap());
-        self.pods.get(&ordinal).is_none_or(|pod| !ready(pod)) || stay >= least
+        let min_available = budget.map_or(0, |count| usize::try_from(count).unwrap());
+        self.pods.get(&ordinal).is_none_or(|pod| !ready(pod)) || remaining >= min_available
     }
 }
 
-/// The ordinal in the name of a pod or claim.
+/// Parses the ordinal in the name of a pod or claim.
 fn ordinal(name: &str) -> usize {
     name.rsplit('-').next().unwrap().parse().unwrap()
 }

@@ -1,4 +1,4 @@
-//! What the operator sees of a world.
+//! Builds the [`ClusterView`] that a reconcile would observe of a simulated [`World`].
 
 use super::{Running, World, peer, report};
 use crate::{
@@ -14,12 +14,12 @@ use serde_json::json;
 use std::{collections::BTreeMap, sync::Arc};
 
 impl World {
-    /// The newest epoch that a node proves to the operator, which remembers none.
+    /// Returns the newest epoch that a reachable node can prove. The operator caches none here.
     fn proven_epoch(&self) -> Option<Arc<ProvenEpoch>> {
         let control = self.control.as_ref()?.public_key().fingerprint().to_string();
-        let answers = |pod: &Running| pod.up && pod.reachable && pod.admits == control;
-        let answers = self.pods.iter().filter(|(_, pod)| answers(pod));
-        let epochs = answers.filter_map(|(ordinal, _)| Some(self.disks.get(ordinal)?.epoch));
+        let responds = |pod: &Running| pod.up && pod.reachable && pod.admits == control;
+        let responding = self.pods.iter().filter(|(_, pod)| responds(pod));
+        let epochs = responding.filter_map(|(ordinal, _)| Some(self.disks.get(ordinal)?.epoch));
         let newest = usize::try_from(epochs.max().unwrap_or(0)).unwrap();
         self.epochs.get(newest).cloned().map(Arc::new)
     }
@@ -28,7 +28,9 @@ impl World {
         let cluster = self.cluster();
         let revision = self.revision();
         let voters = self.voters();
-        let enough = self.participating() >= self.quorum().q;
+        let has_quorum = self.participating() >= self.quorum().q;
+
+        // Every workload appears fully rolled out.
         let mut live = self.live.clone();
         for object in live.values_mut() {
             object["metadata"]["uid"] = json!("set-1");
@@ -39,6 +41,7 @@ impl World {
                 "updatedReplicas": ready, "readyReplicas": ready,
             });
         }
+
         let volumes = self.disks.iter().map(|(ordinal, disk)| {
             let name = cluster.names.volume(*ordinal);
             (
@@ -60,6 +63,7 @@ impl World {
                 },
             )
         });
+
         let pods = self.pods.iter().map(|(ordinal, pod)| {
             let pod = Pod {
                 stamp: None,
@@ -68,7 +72,7 @@ impl World {
                 ip: Some([10, 0, 0, u8::try_from(*ordinal).unwrap()].into()),
                 revision: Some(pod.revision.clone()),
                 running: pod.up,
-                ready: pod.up && enough && voters.contains(ordinal),
+                ready: pod.up && has_quorum && voters.contains(ordinal),
                 terminating: pod.terminating.is_some(),
                 deletion_deadline_ms: pod.terminating.map(|_| self.now_ms),
                 finalizers: Vec::new(),
@@ -83,18 +87,19 @@ impl World {
             };
             (*ordinal, pod)
         });
-        // In this world nodes take up a changed node.toml at once.
+
+        // In this world, nodes reload a changed node.toml at once.
         let map = live.get(&Key { kind: Kind::ConfigMap, name: cluster.names.config() });
         let config = map.and_then(|map| map["data"]["node.toml"].as_str());
         let config = config.map(|text| config_hash(text).to_string());
+
         let epoch = self.proven_epoch();
         let mut reports = BTreeMap::new();
         let control = self.control.as_ref().map(|key| key.public_key().fingerprint().to_string());
         for (ordinal, pod) in self.pods.iter().filter(|_| control.is_some()) {
-            let (name, Some(disk)) = (cluster.names.pod(*ordinal), self.disks.get(ordinal)) else {
-                continue;
-            };
-            let answer = if !pod.up || !pod.reachable {
+            let name = cluster.names.pod(*ordinal);
+            let Some(disk) = self.disks.get(ordinal) else { continue };
+            let response = if !pod.up || !pod.reachable {
                 Report::Silent("connection refused".into())
             } else if control.as_ref() != Some(&pod.admits) {
                 Report::Silent("it admits another control key".into())
@@ -104,21 +109,25 @@ impl World {
                 status.config.clone_from(&config);
                 status.gateway = disk.gateway.map(|key| key.to_string());
                 status.guests = self.guests.iter().map(ToString::to_string).collect();
-                (status.epoch, status.stable) = (disk.epoch, disk.sequence);
+                status.epoch = disk.epoch;
+                status.stable = disk.sequence;
                 status.role = if disk.chain.is_some() { Role::Validator } else { Role::Waiting };
-                status.ready = enough && voters.contains(ordinal);
-                let hears = |name: &str| {
-                    !pod.isolated && voters.iter().any(|at| cluster.names.pod(*at) == name)
+                status.ready = has_quorum && voters.contains(ordinal);
+
+                let is_connected_to = |name: &str| {
+                    !pod.isolated && voters.iter().any(|voter| cluster.names.pod(*voter) == name)
                 };
                 for peer in &mut status.peers {
-                    peer.connected = hears(&peer.name);
+                    peer.connected = is_connected_to(&peer.name);
                 }
                 status.peers.extend(self.others.iter().map(|name| peer(name, disk.sequence)));
+
                 let members = &epoch.as_ref().unwrap().validators.members;
                 let accused = members
                     .iter()
                     .filter(|member| self.accused.contains(&member.key.fingerprint()));
                 status.suspected = accused.map(|member| member.name.clone()).collect();
+
                 let member = members.iter().find(|member| member.name == name);
                 if member.is_some_and(|member| member.key == *disk.key.public_key()) {
                     Report::Status(Box::new(status))
@@ -138,8 +147,9 @@ impl World {
                     measured: None,
                 })
             };
-            reports.insert(*ordinal, answer);
+            reports.insert(*ordinal, response);
         }
+
         ClusterView {
             gateway_key: self.gateway.as_ref().map(|key| key.public_key().fingerprint()),
             control_key: Ok(self.control.as_ref().map(|key| key.public_key().fingerprint())),

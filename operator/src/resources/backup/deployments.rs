@@ -1,7 +1,11 @@
-//! The archiver and the history reader: `spec.backup.continuous`.
+//! Renders the archiver and the history reader, which `spec.backup.continuous` enables.
 //!
-//! The archiver's key lets it read certified records from the validators, and nothing else. The
-//! reader admits only the gateway, with which it shares a key that opens nothing at the validators.
+//! The archiver uploads each new record to the bucket. Its key lets it read certified records from
+//! the validators, and nothing else. It also publishes anchors, which are chain hashes that outside
+//! witnesses cosign, and looks for successors, which are chains restored from this one.
+//!
+//! The history reader serves old records from the bucket. It admits only the gateway, with which it
+//! shares a key that grants nothing at the validators.
 
 use super::{
     Desired, desired,
@@ -44,7 +48,7 @@ pub(crate) use cretoai_control::archiver::SUCCESSORS_PATH;
 
 type Labels = BTreeMap<String, String>;
 
-/// The labels of the pods of `component`: "archiver" or "history".
+/// Returns the labels of the pods of `component`, which is "archiver" or "history".
 pub(crate) fn selector(names: &Names, component: &str) -> Labels {
     let mut labels = labels(names);
     labels.insert("app.kubernetes.io/component".into(), component.into());
@@ -61,7 +65,7 @@ pub(crate) fn history_keys(names: &Names) -> [Key; 4] {
         .map(|kind| Key { kind, name: names.history() })
 }
 
-/// The keys of Secrets that [`INPUTS`] covers, sorted by Secret.
+/// Returns the keys of Secrets that [`INPUTS`] covers, sorted by Secret.
 pub(crate) fn secret_inputs(
     cluster: &Cluster,
     destination: &Destination,
@@ -71,12 +75,14 @@ pub(crate) fn secret_inputs(
     variables.extend(
         cluster.continuous().iter().flat_map(|spec| &spec.anchoring).flat_map(anchoring_variables),
     );
+
     let mut sources: Vec<_> =
         variables.into_iter().filter_map(|variable| variable.value_from?.secret_key_ref).collect();
     sources.sort_by(|left, right| left.name.cmp(&right.name));
     sources
 }
 
+/// Wraps the pod template of a Job in a Deployment. Returns `None` if it has no container.
 fn deployment(
     metadata: ObjectMeta,
     selector: &Labels,
@@ -87,8 +93,13 @@ fn deployment(
     pod.restart_policy = Some("Always".into());
     pod.topology_spread_constraints = Some(spread(selector));
     pod.containers.first_mut()?.termination_message_policy = Some("FallbackToLogsOnError".into());
-    let (replicas, selector) = (Some(replicas), selecting(selector.clone()));
-    let spec = DeploymentSpec { replicas, selector, template, ..DeploymentSpec::default() };
+
+    let spec = DeploymentSpec {
+        replicas: Some(replicas),
+        selector: selecting(selector.clone()),
+        template,
+        ..DeploymentSpec::default()
+    };
     Some(Deployment { metadata, spec: Some(spec), status: None })
 }
 
@@ -97,8 +108,11 @@ fn service_spec(selector: &Labels, name: &str, port: u16) -> ServiceSpec {
     ServiceSpec { selector: Some(selector.clone()), ports: Some(vec![port]), ..Default::default() }
 }
 
-/// The objects of an archiver whose key has the fingerprint `reader`, and that receives the
-/// history of `source`.
+/// Renders the archiver's Deployment, NetworkPolicy and Service.
+///
+/// `reader` is the fingerprint of its key and `inputs` the value of [`INPUTS`]; a change of either
+/// replaces the pod. `expiry` has the variables that expire old records. `source` is an earlier
+/// destination whose history the archiver copies.
 pub(crate) fn archiver(
     builder: &JobBuilder<'_>,
     spec: &Continuous,
@@ -106,8 +120,11 @@ pub(crate) fn archiver(
     expiry: &[EnvVar],
     source: Option<&Destination>,
 ) -> [Desired; 3] {
-    let (cluster, names) = (builder.cluster, &builder.cluster.names);
-    let (name, selector) = (names.archiver(), selector(names, "archiver"));
+    let cluster = builder.cluster;
+    let names = &cluster.names;
+    let name = names.archiver();
+    let selector = selector(names, "archiver");
+
     let arguments = vec![
         "archive".to_owned(),
         format!("--node={}.{}.svc:{CONTROL_PORT}", names.headless(), names.namespace),
@@ -120,17 +137,20 @@ pub(crate) fn archiver(
     annotate(&mut template, LOCATION, builder.destination.location());
     annotate(&mut template, READER, reader);
     annotate(&mut template, INPUTS, inputs);
-    // Admission policies may require both probes.
+
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         container.env.get_or_insert_default().extend(
             spec.anchoring.iter().flat_map(anchoring_variables).chain(expiry.iter().cloned()),
         );
         container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
+        // Admission policies may require both probes.
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
         container.readiness_probe = Some(probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
+
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
-        let abandons = cluster.spec.backup.iter().any(|it| !it.abandoned_destinations.is_empty());
+        let abandons =
+            cluster.spec.backup.iter().any(|backup| !backup.abandoned_destinations.is_empty());
         if abandons && source.is_none() {
             container
                 .env
@@ -141,15 +161,18 @@ pub(crate) fn archiver(
     if let Some(source) = source {
         attach_source(&mut template, source);
     }
+
     let metadata = || metadata::owned(cluster, &name, selector.clone());
     // Two archivers do no harm, so a rollout starts the new pod first.
     let deployment = deployment(metadata(), &selector, i32::from(!cluster.hibernates()), template);
-    // The gateway reads the anchors and the successors through it.
+
+    // The gateway reads the anchors and the successors through this Service.
     let service = (spec.anchoring.is_some() || cluster.fences()).then(|| {
         let spec = service_spec(&selector, "anchors", METRICS_PORT);
         let spec = Some(ServiceSpec { cluster_ip: Some("None".into()), ..spec });
         Service { metadata: metadata(), spec, status: None }
     });
+
     let ingress = vec![ingress_rule(Some(all_pods()), METRICS_PORT, "TCP")];
     [
         desired(Kind::Deployment, &name, deployment),
@@ -158,22 +181,28 @@ pub(crate) fn archiver(
     ]
 }
 
-/// The bucket with the reader's own identity, if it has one. That replaces the writer's entirely.
+/// Returns the destination as the history reader accesses it.
+///
+/// If the reader has its own credentials or ServiceAccount, they replace the writer's entirely.
 pub(crate) fn history_destination(backups: &Destination, spec: &History) -> Destination {
     let mut own = backups.clone();
     if spec.credentials_secret.is_some() || spec.service_account_name.is_some() {
         own.service_account_name.clone_from(&spec.service_account_name);
-        let s3 = own.s3.iter_mut().map(|it| &mut it.credentials_secret);
-        let azure = own.azure.iter_mut().map(|it| &mut it.access.credentials_secret);
-        let gcs = own.gcs.iter_mut().map(|it| &mut it.access.credentials_secret);
-        s3.chain(azure).chain(gcs).for_each(|it| it.clone_from(&spec.credentials_secret));
+        let s3 = own.s3.iter_mut().map(|s3| &mut s3.credentials_secret);
+        let azure = own.azure.iter_mut().map(|azure| &mut azure.access.credentials_secret);
+        let gcs = own.gcs.iter_mut().map(|gcs| &mut gcs.access.credentials_secret);
+        s3.chain(azure).chain(gcs).for_each(|secret| secret.clone_from(&spec.credentials_secret));
     }
     own
 }
 
+/// Renders the history reader's NetworkPolicy, Deployment, Service and PodDisruptionBudget.
 pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) -> [Desired; 4] {
-    let (cluster, names) = (builder.cluster, &builder.cluster.names);
-    let (name, selector) = (names.history(), selector(names, "history"));
+    let cluster = builder.cluster;
+    let names = &cluster.names;
+    let name = names.history();
+    let selector = selector(names, "history");
+
     let address = |port: u16| SocketAddr::new(builder.settings.listen_ip, port);
     let arguments = vec![
         "serve".to_owned(),
@@ -183,6 +212,7 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
     ];
     let mut template = builder.pod(Workload::History, selector.clone(), arguments, Some(&name));
     annotate(&mut template, INPUTS, inputs);
+
     let abandoned = abandoned_chains(cluster);
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         let abandoned = abandoned.iter().map(|chains| variable(ABANDONED_CHAINS, chains));
@@ -194,6 +224,7 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
         container.liveness_probe = Some(probe(HISTORY_STATUS_PATH, 20, 10, 6));
         container.readiness_probe = Some(probe("/ready", 5, 5, 6));
     }
+
     let metadata = || metadata::owned(cluster, &name, selector.clone());
     let replicas = if cluster.hibernates() { 0 } else { spec.replicas };
     let deployment = deployment(metadata(), &selector, replicas, template);

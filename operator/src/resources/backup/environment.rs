@@ -1,4 +1,4 @@
-//! The environment of a Job that accesses a destination.
+//! Renders the environment variables of a pod that accesses a destination, the bucket for backups.
 //!
 //! New settings are variables and not flags: a Job may run an older image, which ignores unknown
 //! variables and rejects unknown flags.
@@ -18,10 +18,10 @@ use k8s_openapi::api::core::v1::{
 /// The variable, and the key of `encryptionSecret`, with the key that encrypts.
 pub(crate) const KEY: &str = cretoai_crds::recovery_file::BACKUP_KEY;
 
-/// The variable, and the key of the ring's Secret, with the keys that decrypt.
+/// The variable, and the key of the key ring's Secret, with the keys that decrypt.
 pub(crate) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 
-/// Annotation on the archiver's pods: the place whose history they receive.
+/// Annotation on the archiver's pods: the earlier destination whose history they copy.
 pub(crate) const SOURCE: &str = "cretoai.io/source";
 const SOURCE_CA_DIRECTORY: &str = "/etc/source-ca";
 const DESTINATION_CA_DIRECTORY: &str = "/etc/destination-ca";
@@ -34,20 +34,22 @@ pub(crate) const UNTESTED: &str = "CRETO_RESTORE_UNTESTED";
 /// The directory where the destination's `caConfigMap` is mounted.
 pub(crate) const CA_DIRECTORY: &str = "/etc/ca";
 
+/// Returns a variable whose value is `key` of the Secret `secret`.
 pub(crate) fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
     let key = SecretKeySelector { name: secret.into(), key: key.into(), optional: Some(optional) };
     let source = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
     EnvVar { name: name.into(), value: None, value_from: Some(source) }
 }
 
-/// The variables for `destination`, and those of `extra` that do not collide with them.
+/// Returns the variables for `destination`, and those of `extra` that do not collide with them.
 pub(crate) fn variables(
     names: &Names,
     destination: &Destination,
     chain_id: &str,
     extra: &[BackupVariable],
 ) -> Vec<EnvVar> {
-    let (store, s3) = (destination.store(), destination.s3.as_ref());
+    let store = destination.store();
+    let s3 = destination.s3.as_ref();
     let keys = destination.credential_keys();
     let mut variables = Vec::new();
     if let Some(secret) = store.credentials_secret {
@@ -58,6 +60,7 @@ pub(crate) fn variables(
         variables.push(from_secret(KEY, secret, KEY, false));
         variables.push(from_secret(OLD_KEYS, &names.key_ring(), OLD_KEYS, true));
     }
+
     let ca = format!("{CA_DIRECTORY}/ca.crt");
     let flag = |is_set: bool| is_set.then_some("true");
     let values = [
@@ -75,8 +78,9 @@ pub(crate) fn variables(
         ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
     ];
     variables.extend(values.into_iter().filter_map(|(name, value)| Some(variable(name, value?))));
+
     for BackupVariable { name, value, value_from } in extra {
-        if variables.iter().all(|set| set.name != *name) {
+        if variables.iter().all(|existing| existing.name != *name) {
             variables.push(match value_from.as_ref().map(|source| &source.secret_key_ref) {
                 Some(secret) => from_secret(name, &secret.name, &secret.key, false),
                 None => variable(name, value.clone().unwrap_or_default()),
@@ -86,22 +90,29 @@ pub(crate) fn variables(
     variables
 }
 
-/// An older image ignores these, and a missing Secret does not keep the pod from archiving.
+/// Returns the variables with which the archiver has outside witnesses cosign the chain's hashes.
+///
+/// An older image ignores them, and a missing Secret does not keep the pod from archiving.
 pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
-    let witnesses: Vec<_> =
-        spec.witnesses.iter().map(|it| format!("{} {}", it.key.trim(), it.url)).collect();
+    let witnesses: Vec<_> = spec
+        .witnesses
+        .iter()
+        .map(|witness| format!("{} {}", witness.key.trim(), witness.url))
+        .collect();
     let mut variables = vec![
         variable("CRETO_WITNESSES", witnesses.join("\n")),
         from_secret(ANCHOR_KEY, &spec.key_secret, ANCHOR_KEY, true),
     ];
-    variables.extend(spec.take_over_from.iter().map(|it| variable("CRETO_TAKE_OVER_FROM", it)));
+    variables.extend(spec.take_over_from.iter().map(|from| variable("CRETO_TAKE_OVER_FROM", from)));
     variables.extend(spec.origin.iter().map(|origin| variable(ANCHOR_ORIGIN, origin)));
     let number = spec.origin_number.map(|number| number.to_string());
     variables.extend(number.map(|number| variable("CRETO_ORIGIN_NUMBER", number)));
     variables
 }
 
-/// The keys of a standby's Job. It also runs without them, and then says what it could not check.
+/// Returns the keys for the Job with which a standby checks its bucket.
+///
+/// The Job also runs without them, and then reports what it could not check.
 pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
     let mut variables = Vec::new();
     if let Some(secret) = &backup.destination.encryption_secret {
@@ -115,48 +126,57 @@ pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
     variables
 }
 
-/// Makes the pod of a restore from `source` test a write to the cluster's destination. A pod has
-/// only one ServiceAccount, so it cannot test a destination that needs another, and says so.
+/// Makes the pod of a restore from `source` test a write to the cluster's own destination.
+///
+/// A pod has only one ServiceAccount, so it cannot test a destination that needs another. It then
+/// reports that.
 pub(crate) fn attach_write_probe(
     template: &mut PodTemplateSpec,
     names: &Names,
     source: &Destination,
     backup: &Backup,
 ) {
-    let (destination, account) = (&backup.destination, &backup.destination.service_account_name);
+    let destination = &backup.destination;
     let Some(pod) = &mut template.spec else { return };
-    if *account != source.service_account_name && destination.store().credentials_secret.is_none() {
-        let why = "it needs another ServiceAccount than the source";
+
+    if destination.service_account_name != source.service_account_name
+        && destination.store().credentials_secret.is_none()
+    {
+        let reason = "it needs another ServiceAccount than the source";
         for container in &mut pod.containers {
-            container.env.get_or_insert_default().push(variable(UNTESTED, why));
+            container.env.get_or_insert_default().push(variable(UNTESTED, reason));
         }
         return;
     }
-    let (mut added, mut mount) = (vec![variable("CRETO_RESTORE_TEST_WRITE", "true")], None);
+
+    let mut added = vec![variable("CRETO_RESTORE_TEST_WRITE", "true")];
+    let mut mount = None;
     if destination != source {
         let keyless = Destination { encryption_secret: None, ..destination.clone() };
-        for mut own in variables(names, &keyless, "", &backup.env) {
+        for mut setting in variables(names, &keyless, "", &backup.env) {
             // A missing Secret must fail the test, and not keep the restore from starting.
-            let secret = own.value_from.as_mut().and_then(|from| from.secret_key_ref.as_mut());
+            let secret = setting.value_from.as_mut().and_then(|from| from.secret_key_ref.as_mut());
             if let Some(secret) = secret {
                 secret.optional = Some(true);
             }
-            if own.name == "CRETO_BACKUP_CA" {
-                own.value = Some(format!("{DESTINATION_CA_DIRECTORY}/ca.crt"));
+            if setting.name == "CRETO_BACKUP_CA" {
+                setting.value = Some(format!("{DESTINATION_CA_DIRECTORY}/ca.crt"));
             }
-            added.push(EnvVar { name: format!("CRETO_TO_{}", own.name), ..own });
+            added.push(EnvVar { name: format!("CRETO_TO_{}", setting.name), ..setting });
         }
         if let Some(name) = destination.store().ca_config_map {
             pod.volumes.get_or_insert_default().push(optional_ca("destination-ca", name));
             mount = Some(read_only("destination-ca", DESTINATION_CA_DIRECTORY));
         }
     }
+
     for container in &mut pod.containers {
         container.env.get_or_insert_default().extend_from_slice(&added);
         container.volume_mounts.get_or_insert_default().extend(mount.clone());
     }
 }
 
+/// Returns a volume with a CA's ConfigMap, whose absence does not keep the pod from starting.
 fn optional_ca(volume: &str, config_map: &str) -> Volume {
     let ca = ConfigMapVolumeSource {
         name: config_map.into(),
@@ -166,11 +186,15 @@ fn optional_ca(volume: &str, config_map: &str) -> Volume {
     Volume { name: volume.into(), config_map: Some(ca), ..Volume::default() }
 }
 
-/// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or
-/// the CA of that destination is gone. Variables of `spec.backup.env` take precedence.
+/// Makes an archiver's pod copy the history of the earlier destination `source`.
+///
+/// The pod starts even if the Secret or the CA of that destination is gone. Variables of
+/// `spec.backup.env` take precedence.
 pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination) {
     annotate(template, SOURCE, source.location());
-    let (store, s3) = (source.store(), source.s3.as_ref());
+
+    let store = source.store();
+    let s3 = source.s3.as_ref();
     let ca = store.ca_config_map.map(|_| format!("{SOURCE_CA_DIRECTORY}/ca.crt"));
     let is_virtual_hosted = s3.is_some_and(|s3| s3.virtual_hosted).to_string();
     let uses_metadata = (source.instance_metadata == Some(true)).to_string();
@@ -183,6 +207,7 @@ pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination
         ("VIRTUAL_HOSTED", Some(is_virtual_hosted.as_str())),
         ("CRETO_BACKUP_INSTANCE_METADATA", Some(uses_metadata.as_str())),
     ];
+
     let name = |setting: &str| format!("CRETO_FROM_{setting}");
     // An empty variable keeps the present destination's value from being inherited.
     let mut variables = Vec::from(settings.map(|(setting, value)| EnvVar {
@@ -190,19 +215,20 @@ pub(crate) fn attach_source(template: &mut PodTemplateSpec, source: &Destination
         value: value.map(str::to_owned),
         value_from: None,
     }));
-    let account = source.azure.as_ref().map(|azure| azure.account.as_str());
-    variables.extend(account.map(|account| variable(&name("AZURE_STORAGE_ACCOUNT"), account)));
+    let azure_name = source.azure.as_ref().map(|azure| azure.account.as_str());
+    variables.extend(azure_name.map(|value| variable(&name("AZURE_STORAGE_ACCOUNT"), value)));
     if let Some(secret) = store.credentials_secret {
         let keys = source.credential_keys().iter();
         variables.extend(keys.map(|(key, _)| from_secret(&name(key), secret, key, true)));
     }
+
     let Some(pod) = &mut template.spec else { return };
     if let Some(name) = store.ca_config_map {
         pod.volumes.get_or_insert_default().push(optional_ca("source-ca", name));
     }
     for container in &mut pod.containers {
         let env = container.env.get_or_insert_default();
-        variables.retain(|variable| env.iter().all(|set| set.name != variable.name));
+        variables.retain(|variable| env.iter().all(|existing| existing.name != variable.name));
         env.append(&mut variables);
         let mount = ca.as_ref().map(|_| read_only("source-ca", SOURCE_CA_DIRECTORY));
         container.volume_mounts.get_or_insert_default().extend(mount);
@@ -222,7 +248,9 @@ mod tests {
         let own = json!({ "name": "CRETO_FROM_AWS_SESSION_TOKEN", "value": "from the spec" });
         let pod = json!({ "spec": { "containers": [{ "name": "backup", "env": [own] }] } });
         let mut template = serde_json::from_value(pod).unwrap();
+
         attach_source(&mut template, &serde_json::from_value(json!({ "s3": s3 })).unwrap());
+
         let pod = &json!(template)["spec"];
         let env = pod["containers"][0]["env"].as_array().unwrap();
         let named = |name: &str| Vec::from_iter(env.iter().filter(|set| set["name"] == name));

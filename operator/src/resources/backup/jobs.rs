@@ -1,8 +1,11 @@
-//! The Jobs of a backup: pure functions.
+//! Renders the Jobs that upload, verify and restore backups, and that search a bucket for ledgers.
 //!
-//! The rule: a Job gets the credentials of the bucket, the key that encrypts backups, and nothing
-//! of the cluster. The one that uploads also gets a key that was made for it, by which one node
-//! lets it read its archive.
+//! Each attempt at a CretoBackup has an upload Job, which reads the chain's records (its archive)
+//! from one node, and then a verification Job, which reads the backup back from the bucket.
+//!
+//! A Job gets the credentials of the bucket and the key that encrypts backups, but no key that
+//! controls the cluster. An upload also gets a key that was generated for it, with which one node
+//! lets it read the archive.
 
 use super::{
     PROGRAM,
@@ -49,26 +52,26 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Label on the Jobs of a backup: the name of its CretoBackup.
 pub const OF: &str = "cretoai.io/backup";
-/// Annotation on a Job that uploads: the pod that it reads from.
+/// Annotation on an upload: the pod that it reads from.
 pub const NODE: &str = "cretoai.io/node";
-/// Annotation on a Job that uploads: the sequence up to which its backup has to go at the least.
+/// Annotation on an upload: the sequence number that its backup has to reach.
 pub const REACHES: &str = "cretoai.io/reaches";
-/// Annotation on the Jobs of a backup: its place, as in the spec.
+/// Annotation on the Jobs of a backup: the destination, as in the spec.
 pub const LOCATION: &str = "cretoai.io/place";
-/// Annotation on a Job that uploads: what the live validators reported when the archive was opened.
+/// Annotation on an upload: what the live validators reported when the archive was opened.
 pub const WITNESS: &str = "cretoai.io/witness";
-/// Annotation on a verification: the result of its upload, whose Job and pod may go before it ends.
-/// It has that Job's [`NODE`] and [`WITNESS`], too.
+/// Annotation on a verification: the result of its upload, whose Job and pod may be deleted before
+/// the verification ends. A verification also has that Job's [`NODE`] and [`WITNESS`].
 pub const UPLOADED: &str = "cretoai.io/uploaded";
-/// Annotation on the Job of a restore: the backup, the point in it, and its place.
+/// Annotation on the Job of a restore: the backup, the point in it, and its destination.
 pub const RESTORES: &str = "cretoai.io/restores";
 /// Annotation on the Job that searches for earlier ledgers: its image and arguments.
 pub const SEARCHES: &str = "cretoai.io/searches";
 /// The argument by which a verification removes old backups at its end.
 pub(crate) const PRUNE: &str = "--prune";
-/// The most characters of a label. The pods of a Job carry its name as one.
+/// The maximum length of a label value. The pods of a Job carry its name in a label.
 const MAX_NAME_LENGTH: usize = 63;
-/// How long the Jobs stay for people to look at.
+/// How long a finished Job is kept for inspection.
 const TTL_SECONDS: i32 = 24 * 3600;
 /// The default of `spec.backup.rereadWithinDays`.
 pub(crate) const REREAD_DAYS: i32 = 7;
@@ -79,91 +82,95 @@ pub(crate) const REREAD_LIMIT_MB: i32 = 65_536;
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
 /// The variable with the backups that CretoBackups list.
 const LISTED: &str = "CRETO_BACKUPS_LISTED";
-/// The most IDs in it.
+/// The maximum number of IDs in [`LISTED`].
 const MAX_LISTED: usize = 100;
-/// Where the result goes. The kubelet reads it there.
+/// The file to which the program writes its result, and from which the kubelet reads it.
 const RESULT: &str = "/dev/termination-log";
 
 /// Builds the workloads that access a backup destination.
 pub struct JobBuilder<'a> {
-    /// The cluster.
+    /// The validated cluster.
     pub cluster: &'a Cluster,
     /// The operator's own settings.
     pub settings: &'a Settings,
-    /// Where the backups are.
+    /// The bucket with the backups.
     pub destination: &'a Destination,
     /// The image of the cluster's nodes.
     pub image: &'a str,
-    /// The chain of the backup.
+    /// The ID of the backup's chain.
     pub chain_id: &'a str,
     /// The name of the CretoBackup, or of the restored cluster.
     pub name: &'a str,
-    /// The owner reference to it.
+    /// The owner reference to the resource that [`Self::name`] names.
     pub owner: OwnerReference,
 }
 
-/// The node that an upload reads from.
+/// A node that an upload reads from, or that a restore writes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its pod.
+    /// The name of the node's pod.
     pub pod: String,
-    /// Its port 9000.
+    /// The address of the node's control port.
     pub address: SocketAddr,
-    /// The fingerprint of its key.
+    /// The fingerprint of the node's key.
     pub key: String,
 }
 
-/// `name` with `end`. If that is too long, a hash takes the place of the last part of `name`: a
-/// CretoBackup may have a name of 253 characters, and that of a schedule has up to 56.
-fn fitted(name: &str, end: &str) -> String {
-    if name.len() + end.len() <= MAX_NAME_LENGTH {
-        return format!("{name}{end}");
+/// Appends `suffix` to `name`. If the result is too long for a label, a hash replaces the end of
+/// `name`: a CretoBackup may have a name of 253 characters, and a scheduled one has up to 56.
+fn bounded_name(name: &str, suffix: &str) -> String {
+    if name.len() + suffix.len() <= MAX_NAME_LENGTH {
+        return format!("{name}{suffix}");
     }
+
     let hash: String = Hash::of_bytes(name.as_bytes()).to_string().chars().take(8).collect();
-    let room = MAX_NAME_LENGTH.saturating_sub(end.len() + hash.len() + 1);
-    let start: String = name.chars().take(room).collect();
-    format!("{}-{hash}{end}", start.trim_end_matches(['-', '.']))
+    let prefix_len = MAX_NAME_LENGTH.saturating_sub(suffix.len() + hash.len() + 1);
+    let prefix: String = name.chars().take(prefix_len).collect();
+    format!("{}-{hash}{suffix}", prefix.trim_end_matches(['-', '.']))
 }
 
-/// The value of the label [`OF`].
+/// Returns the value of the label [`OF`].
 #[must_use]
 pub fn label(backup: &str) -> String {
-    fitted(backup, "")
+    bounded_name(backup, "")
 }
 
-/// The name of the Job that makes try `number`, from 0, and of its Secret.
+/// Returns the name of the upload Job of attempt `number`, counted from 0, and of its Secret.
 #[must_use]
 pub fn upload_name(backup: &str, number: usize) -> String {
-    fitted(backup, &format!("-upload-{number}"))
+    bounded_name(backup, &format!("-upload-{number}"))
 }
 
-/// The name of the Job that verifies the backup of try `number`.
+/// Returns the name of the Job that verifies the backup of attempt `number`.
 #[must_use]
 pub fn verify_name(backup: &str, number: usize) -> String {
-    fitted(backup, &format!("-verify-{number}"))
+    bounded_name(backup, &format!("-verify-{number}"))
 }
 
-/// The name of the Job that restores a cluster, and of its Secret.
+/// Returns the name of the Job that restores a cluster, and of its Secret.
 #[must_use]
 pub fn restore_name(cluster: &str) -> String {
     format!("{cluster}-restore")
 }
 
-/// The owner reference to a CretoBackup.
+/// Returns the owner reference to a CretoBackup.
 #[must_use]
 pub fn owner(name: &str, uid: &str) -> OwnerReference {
     owned_by("CretoBackup", name, uid)
 }
 
-/// Tells an upload when its archive was opened. Its pod may begin minutes later, or hours later in
-/// place of one that a drain evicted, and the archive lacks what became final meanwhile.
+/// Passes an upload the time at which its archive was opened.
+///
+/// Its pod may start minutes later, or hours later if a drain evicted the first one, and the
+/// archive lacks what became final meanwhile.
 pub fn set_opened_at(upload: &mut Job, at: Timestamp) {
     set_env(upload, OPENED_AT, &at.to_string());
 }
 
-/// Tells a verification which backups CretoBackups list as verified, oldest first. It trusts only
-/// the newest, whatever the bucket says. Its result names those that are gone: an earlier pod may
-/// have removed them, and was lost before it said so.
+/// Passes a verification the backups that CretoBackups list as verified, oldest first.
+///
+/// The verification trusts only the newest, whatever the bucket says. Its result names those that
+/// are gone, because an earlier pod may have removed them and been lost before it reported that.
 pub fn set_listed(verification: &mut Job, ids: &[String]) {
     set_env(verification, "CRETO_BACKUP_BASE", ids.last().map_or("none", String::as_str));
     if !ids.is_empty() {
@@ -185,13 +192,16 @@ pub fn set_retention_inputs(verification: &mut Job, confirmed: Option<&str>, hel
     }
 }
 
-/// Whether a verification was given all of these held backups.
+/// Returns true if a verification was given all of these held backups.
 #[must_use]
 pub fn knows_holds(verification: &Job, held: &[String]) -> bool {
-    let pod = verification.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
-    let mut variables = pod.flat_map(|pod| &pod.containers).flat_map(|it| it.env.iter().flatten());
-    let given = variables.find(|it| it.name == HELD).and_then(|it| it.value.as_deref());
-    held.iter().all(|id| given.unwrap_or_default().split(',').any(|one| one == id))
+    let pods = verification.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
+    let containers = pods.flat_map(|pod| &pod.containers);
+    let mut variables = containers.flat_map(|container| container.env.iter().flatten());
+    let held_variable = variables.find(|variable| variable.name == HELD);
+    let given = held_variable.and_then(|variable| variable.value.as_deref());
+
+    held.iter().all(|id| given.unwrap_or_default().split(',').any(|given_id| given_id == id))
 }
 
 /// Sets a variable for the program of a Job.
@@ -209,22 +219,24 @@ fn extend_env(job: &mut Job, variables: &[EnvVar]) {
 /// The variable with `spec.backup.abandonedChains`.
 pub(crate) const ABANDONED_CHAINS: &str = "CRETO_ABANDONED_CHAINS";
 
-/// The value of [`ABANDONED_CHAINS`], unless the list is empty.
+/// Returns the value of [`ABANDONED_CHAINS`], or `None` if the list is empty.
 pub(crate) fn abandoned_chains(cluster: &Cluster) -> Option<String> {
     let chains = &cluster.spec.backup.as_ref()?.abandoned_chains;
     (!chains.is_empty()).then(|| chains.join(","))
 }
 
-/// `spec.backup.resources`, or else these requests with the limits of a node.
+/// Returns `spec.backup.resources` if it is set, or else these requests with the limits of a node.
 pub(crate) fn resources(cluster: &Cluster, cpu: &str, memory: &str) -> ResourceRequirements {
     if let Some(own) = cluster.spec.backup.as_ref().and_then(|backup| backup.resources.as_ref()) {
-        let (requests, limits) = (filled(&own.requests), filled(&own.limits));
+        let requests = filled(&own.requests);
+        let limits = filled(&own.limits);
         return ResourceRequirements { requests, limits, claims: None };
     }
+
     let limits = &cluster.spec.resources.limits;
     // The API server refuses a request above its limit. Without one, the limit is requested.
-    let fits = |(name, asked): &(&str, &str)| {
-        limits.get(*name).is_none_or(|limit| thousandths(&limit.0) >= thousandths(asked))
+    let fits = |(name, request): &(&str, &str)| {
+        limits.get(*name).is_none_or(|limit| thousandths(&limit.0) >= thousandths(request))
     };
     let requests = [("cpu", cpu), ("memory", memory)].into_iter().filter(fits);
     let requests = requests.map(|(name, value)| (name.to_string(), Quantity(value.into())));
@@ -235,7 +247,7 @@ pub(crate) fn resources(cluster: &Cluster, cpu: &str, memory: &str) -> ResourceR
     }
 }
 
-/// A pod that a drain evicts is replaced, and costs no try.
+/// Returns a policy under which an evicted pod is replaced without counting as a failure.
 fn failure_policy() -> PodFailurePolicy {
     let evicted = PodFailurePolicyOnPodConditionsPattern {
         status: "True".into(),
@@ -251,25 +263,24 @@ fn failure_policy() -> PodFailurePolicy {
 }
 
 impl<'a> JobBuilder<'a> {
-    /// The builder for workloads that the CretoCluster owns.
+    /// Creates the builder for workloads that the CretoCluster owns.
     pub(crate) fn new(
         cluster: &'a Cluster,
         settings: &'a Settings,
         destination: &'a Destination,
         chain_id: &'a str,
     ) -> Self {
-        let (image, name) = (image(cluster, settings), &cluster.names.cluster);
+        let image = image(cluster, settings);
+        let name = &cluster.names.cluster;
         Self { cluster, settings, destination, image, chain_id, name, owner: parts::owner(cluster) }
     }
 
-    /// The seed in a Secret from [`Self::key`], unless it has another owner.
+    /// Returns the seed in a Secret from [`Self::key`], unless the Secret has another owner.
     pub(crate) fn seed(&self, secret: &Secret) -> Option<[u8; 32]> {
-        secret
-            .metadata
-            .owner_references
-            .iter()
-            .flatten()
-            .find(|owner| owner.uid == self.owner.uid)?;
+        let mut owners = secret.metadata.owner_references.iter().flatten();
+        if !owners.any(|owner| owner.uid == self.owner.uid) {
+            return None;
+        }
         secret.data.as_ref()?.get(SEED_KEY)?.0.as_slice().try_into().ok()
     }
 
@@ -286,7 +297,7 @@ impl<'a> JobBuilder<'a> {
         }
     }
 
-    /// The Secret with the seed of the key that is made for one Job.
+    /// Renders the Secret with the seed of the key that is generated for one Job.
     #[must_use]
     pub fn key(&self, name: &str, seed: &[u8; 32]) -> Secret {
         Secret {
@@ -298,7 +309,7 @@ impl<'a> JobBuilder<'a> {
         }
     }
 
-    /// The Job that reads the archive of `source` and uploads it.
+    /// Renders the Job of attempt `number` that reads the archive of `source` and uploads it.
     #[must_use]
     pub fn upload(&self, number: usize, source: &Source) -> Job {
         self.with_revision(self.upload_job(number, source))
@@ -315,6 +326,7 @@ impl<'a> JobBuilder<'a> {
             format!("--cluster={cluster}"),
             format!("--reader=/etc/key/{SEED_KEY}"),
         ];
+
         let mut job = self.job(&name, arguments, 0, Some(&name));
         if self.cluster.limits_records() && self.cluster.requires_archived() {
             set_env(&mut job, "CRETO_BACKUP_REQUIRE_ARCHIVED", "true");
@@ -324,14 +336,16 @@ impl<'a> JobBuilder<'a> {
         job
     }
 
-    /// Tells a place of backups from another one.
+    /// Returns the value of [`LOCATION`], which distinguishes one destination from another.
     #[must_use]
     pub fn location(&self) -> String {
         json!(self.destination).to_string()
     }
 
-    /// The value of [`REVISION`]: a hash of whole Jobs, with placeholders for what does not follow
-    /// from the spec. What only a search or a restore has is in [`SEARCHES`] and [`RESTORES`].
+    /// Returns the value of [`REVISION`], which changes whenever the spec changes a Job.
+    ///
+    /// It is a hash of whole Jobs, with placeholders for what does not follow from the spec. What
+    /// only a search or a restore has is in [`SEARCHES`] and [`RESTORES`].
     pub(crate) fn revision(&self) -> String {
         let source = Source { pod: String::new(), address: ([0; 4], 0).into(), key: String::new() };
         let retention = self.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
@@ -344,63 +358,68 @@ impl<'a> JobBuilder<'a> {
         job
     }
 
-    /// Tells a restore from one of another backup, up to another point, or from another place.
+    /// Returns the value of [`RESTORES`], which differs for another backup, point or destination.
     #[must_use]
-    pub fn restores(&self, what: &[String]) -> String {
+    pub fn restores(&self, target: &[String]) -> String {
         let variables = self.restore_variables();
         let variables = variables.map(|(name, value)| format!(" {name}={value}"));
-        format!("{} from {}{}", what.join(" "), self.location(), String::from_iter(variables))
+        format!("{} from {}{}", target.join(" "), self.location(), String::from_iter(variables))
     }
 
-    /// The settings of a restore that older images ignore.
+    /// Returns the settings of a restore that are variables, so that older images ignore them.
     fn restore_variables(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let spec = &self.cluster.spec;
         let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
-        let requested = recovery.and_then(|it| it.requested_at.as_ref());
-        let skips_hidden = recovery.is_some_and(|it| it.start_after_hidden == Some(true));
-        let kept = spec.storage.records.as_ref();
+        let requested = recovery.and_then(|recovery| recovery.requested_at.as_ref());
+        let skips_hidden =
+            recovery.is_some_and(|recovery| recovery.start_after_hidden == Some(true));
+        let newest_mb = recovery.and_then(|recovery| recovery.newest_mb);
+        let records = spec.storage.records.as_ref();
+        let max_age_hours = records.and_then(|records| records.max_age_hours);
+        let max_size_mb = records.and_then(|records| records.max_size_mb);
+
         let variables = [
             ("CRETO_RESTORE_REQUESTED_AT", requested.map(|time| time.0.to_string())),
-            (
-                "CRETO_RESTORE_MAX_AGE",
-                kept.and_then(|it| it.max_age_hours).map(|h| format!("{h}h")),
-            ),
-            ("CRETO_RESTORE_MAX_SIZE", kept.and_then(|it| it.max_size_mb).map(|mb| mb.to_string())),
+            ("CRETO_RESTORE_MAX_AGE", max_age_hours.map(|hours| format!("{hours}h"))),
+            ("CRETO_RESTORE_MAX_SIZE", max_size_mb.map(|mb| mb.to_string())),
             (ABANDONED_CHAINS, abandoned_chains(self.cluster)),
-            ("CRETO_RESTORE_NEWEST", recovery.and_then(|it| it.newest_mb).map(|mb| mb.to_string())),
+            ("CRETO_RESTORE_NEWEST", newest_mb.map(|mb| mb.to_string())),
             ("CRETO_RESTORE_START_AFTER_HIDDEN", skips_hidden.then(|| "true".to_owned())),
         ];
         variables.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
-    /// The Job that brings a backup into `nodes`. `what` are the arguments that name the backup,
-    /// and the point in it.
+    /// Renders the Job that restores a backup into `nodes`. `target` has the arguments that name
+    /// the backup, and the point in it.
     #[must_use]
-    pub fn restore(&self, what: &[String], nodes: &[Source]) -> Job {
+    pub fn restore(&self, target: &[String], nodes: &[Source]) -> Job {
         let mut arguments = vec!["restore".to_owned(), format!("--writer=/etc/key/{SEED_KEY}")];
         arguments.extend(nodes.iter().map(|node| format!("--node={}={}", node.address, node.key)));
-        arguments.extend_from_slice(what);
+        arguments.extend_from_slice(target);
+
         let name = restore_name(self.name);
         let mut job = self.job(&name, arguments, 3, Some(&name));
-        job.annotations_mut().insert(RESTORES.into(), self.restores(what));
+        job.annotations_mut().insert(RESTORES.into(), self.restores(target));
         set_env(&mut job, "CRETO_RESTORE_CLUSTER", &self.cluster.names.chain());
         for (name, value) in self.restore_variables() {
             set_env(&mut job, name, &value);
         }
-        // A drill has no destination.
+
+        // A restore drill has no destination of its own to test.
         if let Some((spec, backup)) = job.spec.as_mut().zip(self.cluster.spec.backup.as_ref()) {
             attach_write_probe(&mut spec.template, &self.cluster.names, self.destination, backup);
         }
         self.with_revision(job)
     }
 
-    /// The Job that lists the cluster's chains in the destination, without those in `except`.
+    /// Renders the Job that lists the cluster's chains in the destination, apart from `except`.
     #[must_use]
     pub fn ledgers<'b>(&self, except: impl Iterator<Item = &'b String>) -> Job {
         let mut arguments =
             vec!["ledgers".to_owned(), format!("--cluster={}", self.cluster.names.chain())];
         arguments.extend(except.map(|chain| format!("--except={chain}")));
         let mut inputs = format!("{} {}", self.image, arguments.join(" "));
+
         let mut job = self.job(self.name, arguments, 0, None);
         match self.cluster.spec.backup.as_ref().filter(|_| self.cluster.is_standby()) {
             Some(backup) => {
@@ -414,8 +433,9 @@ impl<'a> JobBuilder<'a> {
         self.with_revision(job)
     }
 
-    /// The Job that downloads the backup `id` of try `number` again, replays it, and removes those
-    /// that `retention` does not keep. Without it, all stay.
+    /// Renders the Job that downloads and replays the backup `id` of attempt `number`.
+    ///
+    /// The Job then removes the backups that `retention` does not keep. With `None`, all stay.
     #[must_use]
     pub fn verify(
         &self,
@@ -440,8 +460,10 @@ impl<'a> JobBuilder<'a> {
             arguments.extend(retention.max_hours().map(|hours| format!("--max-age={hours}h")));
         }
         arguments.push(id.to_owned());
-        // It changes nothing that another try would not do, so it is tried again by itself.
+
+        // A verification is safe to repeat, so the Job controller may retry it.
         let mut job = self.job(&verify_name(self.name, number), arguments, 2, None);
+
         let backup = self.cluster.spec.backup.as_ref();
         let limit = backup.and_then(|backup| backup.reread_limit_mb).unwrap_or(REREAD_LIMIT_MB);
         set_env(&mut job, "CRETO_BACKUP_REREAD_LIMIT", &limit.to_string());
@@ -451,12 +473,15 @@ impl<'a> JobBuilder<'a> {
         job
     }
 
-    /// A Job of the program for backups. `key` names the Secret with the key that was made for it.
-    /// It has no deadline: the program times out each request, so it either progresses or fails.
+    /// Renders a Job that runs the backup program. `key` names the Secret with the Job's own key.
+    ///
+    /// The Job has no deadline: the program times out each request, so it either progresses or
+    /// fails.
     fn job(&self, name: &str, mut arguments: Vec<String>, retries: i32, key: Option<&str>) -> Job {
         arguments.push(format!("--result={RESULT}"));
         let mut metadata = self.metadata(name);
         metadata.annotations.get_or_insert_default().insert(LOCATION.into(), self.location());
+
         let template = self.pod(Workload::Job, self.labels(), arguments, key);
         Job {
             metadata,
@@ -471,7 +496,7 @@ impl<'a> JobBuilder<'a> {
         }
     }
 
-    /// A pod that runs the program for backups with access to the destination.
+    /// Renders a pod that runs the backup program with access to the destination.
     pub(crate) fn pod(
         &self,
         workload: Workload,
@@ -479,9 +504,12 @@ impl<'a> JobBuilder<'a> {
         arguments: Vec<String>,
         key: Option<&str>,
     ) -> PodTemplateSpec {
-        let (destination, store) = (self.destination, self.destination.store());
+        let destination = self.destination;
+        let store = destination.store();
         let extra = self.cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
-        let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
+
+        let mut volumes = Vec::new();
+        let mut mounts = Vec::new();
         if let Some(map) = store.ca_config_map {
             let map = ConfigMapVolumeSource { name: map.into(), ..Default::default() };
             let volume = Volume { name: "ca".into(), config_map: Some(map), ..Volume::default() };
@@ -492,6 +520,7 @@ impl<'a> JobBuilder<'a> {
             volumes.push(secret_volume("key", secret));
             mounts.push(read_only("key", "/etc/key"));
         }
+
         let mut env = variables(&self.cluster.names, destination, self.chain_id, extra);
         if self.cluster.spec.backup.is_some() {
             let mut volume = secret_volume("clients", &list_secret(&self.cluster.names.cluster));
@@ -500,6 +529,7 @@ impl<'a> JobBuilder<'a> {
             mounts.push(read_only("clients", "/etc/clients"));
             env.push(variable("CRETO_BACKUP_CLIENT_LIST", format!("/etc/clients/{LIST_KEY}")));
         }
+
         let pod = PodSpec {
             restart_policy: Some("Never".into()),
             service_account_name: destination.service_account_name.clone(),

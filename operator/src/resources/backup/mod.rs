@@ -1,4 +1,8 @@
-//! The objects that `spec.backup` and `spec.bootstrap` need.
+//! Renders the objects that `spec.backup` and `spec.bootstrap` need.
+//!
+//! All of them run the `cretoai-backup` program: [`jobs`] for one backup or restore, [`schedule`]
+//! for the CronJob that requests backups, and [`deployments`] for the archiver and the history
+//! reader. [`environment`] passes them the bucket's settings.
 
 pub(crate) mod deployments;
 pub(crate) mod environment;
@@ -14,20 +18,21 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The label `app.kubernetes.io/name` of the pods that make and verify backups.
+/// The label `app.kubernetes.io/name` of the pods that create and verify backups.
 pub const BACKUP: &str = "cretoai-backup";
 
-/// The program in the nodes' image.
+/// The path of the backup program in the nodes' image.
 const PROGRAM: &str = "/usr/bin/cretoai-backup";
 
-/// Labels of the objects of a cluster's backups. They do not select the nodes' pods.
+/// Returns the labels of a cluster's backup objects. They do not select the nodes' pods.
 pub(crate) fn labels(names: &Names) -> BTreeMap<String, String> {
     let mut labels = names.labels();
     labels.insert("app.kubernetes.io/name".into(), BACKUP.into());
     labels
 }
 
-/// The image that all nodes ran last. A newer one in the spec may not even exist.
+/// Returns the image for backup pods: the one that all nodes ran last, because a newer one in the
+/// spec may not even exist.
 pub(crate) fn image<'a>(cluster: &'a Cluster, settings: &'a Settings) -> &'a str {
     cluster.status.image.as_ref().or(cluster.spec.image.as_ref()).unwrap_or(&settings.node_image)
 }
@@ -35,7 +40,7 @@ pub(crate) fn image<'a>(cluster: &'a Cluster, settings: &'a Settings) -> &'a str
 /// The desired state of an object.
 pub(crate) struct Desired {
     pub(crate) key: Key,
-    /// `None` if it should not exist.
+    /// The object, or `None` if it should not exist.
     pub(crate) object: Option<Value>,
 }
 

@@ -1,6 +1,8 @@
-//! The objects of a cluster with `spec.backup`: pure functions from the validated cluster.
+//! Renders the CronJob that requests scheduled backups, with its RBAC objects, and the
+//! NetworkPolicy that lets backup pods reach the nodes.
 //!
-//! The rule: the CronJob's pod may create CretoBackups in its namespace, and nothing else.
+//! The CronJob's pod only creates a CretoBackup, which the backup controller then carries out. It
+//! may create CretoBackups in its namespace, and nothing else.
 
 use super::{BACKUP, Desired, PROGRAM, desired, jobs::resources, labels};
 use crate::{
@@ -27,38 +29,41 @@ use k8s_openapi::{
 };
 use serde_json::{Value, json};
 
-/// How long a Job may take to ask for a backup. One whose pod never begins, because its image was
-/// misspelt when it was made, would otherwise stay, and no other Job begins beside it.
-const LIMIT_SECONDS: i64 = 1800;
+/// How long a Job may take to request a backup. Without a deadline, a Job whose pod never starts,
+/// as with a misspelt image, would block all later ones.
+const DEADLINE_SECONDS: i64 = 1800;
 
 /// The UTC offsets of all time zones, in quarter hours. The zone in which a CronJob runs is not
 /// always known to the operator.
 const OFFSETS: std::ops::RangeInclusive<i64> = -48..=56;
 
-/// The name of the CronJob and of what belongs to it.
+/// Returns the name of the CronJob and of the objects that belong to it.
 #[must_use]
 pub fn name(cluster: &Cluster) -> String {
     format!("{}-backup", cluster.names.cluster)
 }
 
-/// The key of the CronJob.
+/// Returns the key of the CronJob.
 pub(crate) fn key(cluster: &Cluster) -> Key {
     Key { kind: Kind::CronJob, name: name(cluster) }
 }
 
-/// The objects for the backups of `cluster`, with `image` as that of its nodes.
+/// Renders the desired state of these objects. `image` is the image of the cluster's nodes.
 #[must_use]
 pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desired> {
     let backup = cluster.spec.backup.as_ref();
     let schedule = backup.and_then(|backup| Some((backup, backup.schedule.as_deref()?)));
     // A standby has nothing to back up, and its first backup must not count as long overdue.
     let schedule = schedule.filter(|_| !cluster.is_standby());
-    let (name, names) = (name(cluster), &cluster.names);
+
+    let name = name(cluster);
+    let names = &cluster.names;
     let metadata = || metadata::owned(cluster, &name, labels(names));
     let scheduled = schedule.is_some();
-    // A restore speaks to port 9000, too.
-    let speaks = backup.is_some() || cluster.spec.bootstrap.is_some();
-    let account = || ServiceAccount {
+    // A restore connects to the nodes' control port, too.
+    let needs_control_port = backup.is_some() || cluster.spec.bootstrap.is_some();
+
+    let service_account = || ServiceAccount {
         metadata: metadata(),
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
@@ -86,11 +91,16 @@ pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desir
             api_group: None,
         }]),
     };
+
     vec![
-        desired(Kind::ServiceAccount, &name, scheduled.then(account)),
+        desired(Kind::ServiceAccount, &name, scheduled.then(service_account)),
         desired(Kind::Role, &name, scheduled.then(role)),
         desired(Kind::RoleBinding, &name, scheduled.then(binding)),
-        desired(Kind::NetworkPolicy, &name, speaks.then(|| way_to_archives(cluster, metadata()))),
+        desired(
+            Kind::NetworkPolicy,
+            &name,
+            needs_control_port.then(|| control_port_policy(cluster, metadata())),
+        ),
         desired(
             Kind::CronJob,
             &name,
@@ -103,14 +113,17 @@ pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desir
     ]
 }
 
-/// The time by which the first scheduled backup after the `verified` one is due, in any time zone.
-/// Without a verified backup it counts from the CronJob's creation. Later runs of the schedule
+/// Returns the time by which the first scheduled backup after the `verified` one is due, in any
+/// time zone.
+///
+/// Without a verified backup, it counts from the CronJob's creation. Later runs of the schedule
 /// never postpone it.
 #[must_use]
 pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
     let text = |pointer: &str| cron_job.pointer(pointer)?.as_str();
     let since = verified.or_else(|| text("/metadata/creationTimestamp")?.parse().ok())?;
     let started = text("/status/lastScheduleTime").and_then(|time| time.parse::<Timestamp>().ok());
+
     let next = || -> Option<Timestamp> {
         let schedule = text("/spec/schedule")?.trim();
         if let Some(interval) = schedule.strip_prefix("@every ") {
@@ -124,15 +137,16 @@ pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
         };
         Timestamp::from_second(OFFSETS.filter_map(in_zone).max()?).ok()
     };
+
     started.filter(|started| *started > since).into_iter().chain(next()).min()
 }
 
-/// Lets readers of the archive reach port 9000, as another policy does for the operator.
-fn way_to_archives(cluster: &Cluster, metadata: ObjectMeta) -> NetworkPolicy {
+/// Lets the backup pods reach the nodes' control port, as another policy does for the operator.
+fn control_port_policy(cluster: &Cluster, metadata: ObjectMeta) -> NetworkPolicy {
     let readers = [("app.kubernetes.io/name", BACKUP), (CLUSTER, cluster.names.cluster.as_str())];
     let readers = readers.map(|(key, value)| (key.to_string(), value.to_string()));
-    let way = ingress_rule(Some(pods(selecting(readers.into()))), CONTROL_PORT, "TCP");
-    policy(metadata, cluster.names.selector(), vec![way])
+    let rule = ingress_rule(Some(pods(selecting(readers.into()))), CONTROL_PORT, "TCP");
+    policy(metadata, cluster.names.selector(), vec![rule])
 }
 
 fn cron_job(
@@ -160,6 +174,7 @@ fn cron_job(
         resources: Some(resources(cluster, "10m", "32Mi")),
         ..Container::default()
     };
+
     if !cluster.spec.inherited_metadata.is_empty() {
         let mut metadata = kube::api::ObjectMeta::default();
         cluster.spec.inherited_metadata.add_to(&mut metadata);
@@ -170,6 +185,7 @@ fn cron_job(
             .get_or_insert_default()
             .push(variable("CRETO_BACKUP_METADATA", metadata.replace('$', "$$")));
     }
+
     let pod = PodSpec {
         restart_policy: Some("OnFailure".into()),
         service_account_name: Some(name(cluster)),
@@ -179,10 +195,11 @@ fn cron_job(
     };
     let job = JobSpec {
         backoff_limit: Some(6),
-        active_deadline_seconds: Some(LIMIT_SECONDS),
+        active_deadline_seconds: Some(DEADLINE_SECONDS),
         template: pod::template(cluster, settings, Workload::Job, labels(&cluster.names), pod),
         ..JobSpec::default()
     };
+
     let revision = [(REVISION.into(), crate::resources::short_hash(&json!(job).to_string()))];
     let metadata = Some(metadata::template(cluster, labels(&cluster.names), revision.into()));
     CronJobSpec {
@@ -190,7 +207,7 @@ fn cron_job(
         time_zone: Some(backup.time_zone.clone().unwrap_or_else(|| "Etc/UTC".into())),
         suspend: Some(backup.suspend || cluster.spec.paused || cluster.spec.hibernate),
         concurrency_policy: Some("Forbid".into()),
-        // A backup that could not be asked for within an hour is the next one's business.
+        // A backup that could not be requested within an hour is left to the next run.
         starting_deadline_seconds: Some(3600),
         successful_jobs_history_limit: Some(1),
         failed_jobs_history_limit: Some(1),
