@@ -11,7 +11,7 @@ use super::{
 use crate::{
     api::{self, create},
     cluster::context::Context,
-    resources::backup::jobs::{self, JobBuilder, REACHES, Source, WITNESS},
+    resources::backup::jobs::{self, JobBuilder, MIN_SEQUENCE, Source, WITNESS},
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_crds::CretoBackup;
@@ -102,7 +102,7 @@ pub(super) async fn upload(
     }
 
     let mut job = builder.upload(number, &source);
-    job.annotations_mut().insert(REACHES.into(), reaches.to_string());
+    job.annotations_mut().insert(MIN_SEQUENCE.into(), reaches.to_string());
     job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
     jobs::set_opened_at(&mut job, opened_at);
     create_job(&context.client, &job).await?;

@@ -21,7 +21,7 @@ use crate::{
     },
     job::{ObservedJob, RESULT, Run},
     resources::backup::jobs::{
-        self, JobBuilder, LOCATION, NODE, PRUNE, REACHES, Source, UPLOADED, WITNESS,
+        self, JobBuilder, LOCATION, MIN_SEQUENCE, NODE, PRUNE, Source, UPLOADED, WITNESS,
     },
     spec::Cluster,
 };
@@ -334,7 +334,8 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
         let node = job.annotations().get(NODE).cloned().unwrap_or_default();
         let result = verify.and_then(|job| job.annotation(UPLOADED).cloned());
         let run = result.map_or_else(|| run.clone(), Run::Succeeded);
-        let run = progress::require_sequence(run, annotation(job, REACHES).unwrap_or_default());
+        let run =
+            progress::require_sequence(run, annotation(job, MIN_SEQUENCE).unwrap_or_default());
         let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().evaluate(run);
         let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &snapshot.pods);
         Upload { node, run, check: verify.map(|job| job.run.clone()), is_lost }

@@ -173,7 +173,7 @@ async fn write_status(
     let written = written.map_err(ReconcileError::of_status);
 
     let (type_, reason, note) = match (&written, status.phase.as_deref()) {
-        (Err(error @ ReconcileError::OldDefinitions(_)), _) => {
+        (Err(error @ ReconcileError::OutdatedCrds(_)), _) => {
             (EventType::Warning, "DefinitionsOutdated", Some(error.to_string()))
         }
         (Ok(true), Some(COMPLETED)) => {

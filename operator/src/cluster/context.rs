@@ -95,7 +95,7 @@ pub enum ReconcileError {
         "the CustomResourceDefinitions are older than this operator, so that no status is written \
          ({0}); upgrade them: `helm upgrade creto-crds` with the chart of the operator's release"
     )]
-    OldDefinitions(String),
+    OutdatedCrds(String),
     /// The reconcile exceeded [`RECONCILE_TIMEOUT`].
     #[error("reconcile timed out after {} s", RECONCILE_TIMEOUT.as_secs())]
     Timeout,
@@ -109,7 +109,7 @@ impl ReconcileError {
     pub(crate) fn of_status(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) if status.message.contains(UNKNOWN_FIELD) => {
-                Self::OldDefinitions(status.message)
+                Self::OutdatedCrds(status.message)
             }
             error => error.into(),
         }

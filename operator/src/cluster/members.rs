@@ -163,7 +163,7 @@ pub fn candidates(
 fn joining_node_report(joining_node: &JoiningNode) -> SelfReport {
     let is_learner = joining_node.status.chain_id.is_some();
     let activity =
-        if is_learner { "it is syncing the chain" } else { "it waiting for the genesis" };
+        if is_learner { "it is syncing the chain" } else { "it is waiting for the genesis" };
     SelfReport {
         role: if is_learner { report::Role::Learner } else { report::Role::Waiting },
         storage_low: false,

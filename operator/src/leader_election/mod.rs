@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};
 
 /// The longest that an unchanged lease is honoured, whatever duration its holder wrote into it.
-pub(crate) const LONGEST: Duration = Duration::from_secs(60);
+pub(crate) const MAX_LEASE_DURATION: Duration = Duration::from_secs(60);
 
 /// The durations of leader election.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +180,8 @@ impl Candidate {
         };
 
         let written = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        let their_duration = Duration::from_secs(written.unwrap_or_default()).min(LONGEST);
+        let their_duration =
+            Duration::from_secs(written.unwrap_or_default()).min(MAX_LEASE_DURATION);
         now.saturating_duration_since(since) >= self.timings.duration.max(their_duration)
     }
 

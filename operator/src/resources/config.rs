@@ -24,7 +24,7 @@ pub(super) fn node_toml(params: &RenderParams<'_>) -> String {
 ///
 /// Settings that a running node reloads (see `node/src/reload.rs`) enter the hash with their
 /// defaults, so that a change of them restarts no pod.
-pub(super) fn hash_of_a_start(params: &RenderParams<'_>) -> Hash {
+pub(super) fn restart_hash(params: &RenderParams<'_>) -> Hash {
     let whole = config_hash(&node_toml(params));
     // Nodes of earlier releases reload nothing. For them the hash covers the whole file, as it did
     // in earlier operators.

@@ -163,7 +163,7 @@ fn is_rolled_out(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
 
 /// Returns true if the client Service selects the gateway, and all of its pods require tokens.
 #[must_use]
-pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
+pub fn requires_tokens(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let volumes =
         live_deployment(cluster, live).and_then(|live| live.pointer("/spec/template/spec/volumes"));
     let mut volumes = volumes.and_then(Value::as_array).into_iter().flatten();
@@ -201,7 +201,7 @@ pub fn is_exposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
 #[must_use]
 pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<String> {
     let is_requested = cluster.spec.api.as_ref()?.service.kind != ServiceType::ClusterIP;
-    let waits = is_requested && !is_exposed(cluster, live) && !is_guarded(cluster, live);
+    let waits = is_requested && !is_exposed(cluster, live) && !requires_tokens(cluster, live);
     waits.then(|| {
         format!(
             "Service {} stays ClusterIP until all pods of the gateway require tokens; they need \

@@ -37,8 +37,8 @@ use serde_json::{Value, json};
 
 pub use gateway::{
     GatewayNotReady, client_path_keys, has as gateway_has, holds_writes as gateway_holds_writes,
-    is_exposed, is_guarded as gateway_is_guarded, is_settled as gateway_is_settled,
-    keys as gateway_keys, pods as gateway_pods, serves as gateway_serves,
+    is_exposed, is_settled as gateway_is_settled, keys as gateway_keys, pods as gateway_pods,
+    requires_tokens as gateway_is_guarded, serves as gateway_serves,
     service_selects_it as service_selects_gateway, status as gateway_status, unexposed, unready,
     working_image as working_gateway_image,
 };

@@ -147,7 +147,7 @@ fn pod_template(params: &RenderParams<'_>) -> PodTemplateSpec {
 
     let mut template =
         pod::template(cluster, settings, Workload::Validator, cluster.names.labels(), pod);
-    pod::annotate(&mut template, CONFIG_HASH, config::hash_of_a_start(params));
+    pod::annotate(&mut template, CONFIG_HASH, config::restart_hash(params));
     template
 }
 

@@ -1,6 +1,6 @@
 //! The operator's clients of the API server, with their timeouts and concurrency limit.
 
-use crate::leader_election::{LONGEST, LeaseTimings};
+use crate::leader_election::{LeaseTimings, MAX_LEASE_DURATION};
 use anyhow::{Context as _, Result};
 use kube::{Client, client::ClientBuilder};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tower::limit::ConcurrencyLimitLayer;
 /// How long connecting to the API server may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// How long the API server may take to respond to a request.
-pub(super) const REQUEST_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most requests that a client has in flight. A reconcile reads some twenty objects at once,
 /// and needs a connection for each.
 pub(super) const REQUESTS: usize = 64;
@@ -32,7 +32,7 @@ impl Clients {
         let config = kube::Config::infer().await.context(
             "cannot find the API server: there is neither a kubeconfig nor a ServiceAccount",
         )?;
-        Self::of(&config, REQUEST_LIMIT)
+        Self::of(&config, REQUEST_TIMEOUT)
     }
 
     /// Builds the clients from `config`, with `timeout` for ordinary requests.
@@ -55,7 +55,7 @@ impl Clients {
         Ok(Self {
             requests: build(Some(timeout))?,
             watches: build(None)?,
-            lease: build(Some(LeaseTimings::for_duration(LONGEST).request))?,
+            lease: build(Some(LeaseTimings::for_duration(MAX_LEASE_DURATION).request))?,
         })
     }
 }

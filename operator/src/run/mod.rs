@@ -31,7 +31,7 @@ use tokio::{
     sync::watch,
 };
 use tracing::{error, info, warn};
-use watches::{control, control_backups, in_scope};
+use watches::{control, in_scope, run_backup_controller};
 
 /// The port of /health, /ready and /metrics.
 const PORT: u16 = 8080;
@@ -118,7 +118,7 @@ async fn wait_for_crd(clusters: &[Api<CretoCluster>]) {
 ///
 /// It also refreshes the gauges of unhealthy clusters, which no reconcile does once the last
 /// CretoCluster is gone.
-async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
+async fn count_periodically(clusters: &[Api<CretoCluster>], context: &Context) {
     loop {
         context.checks.count(&context.metrics);
         context.states.count(&context.metrics);
@@ -160,13 +160,17 @@ async fn lead(
     let controllers = join_all(arguments.scopes().into_iter().map(|scope| {
         let clusters =
             control(scope, &clients.watches, Arc::clone(&context), stopped(stop.clone()));
-        let backups =
-            control_backups(scope, &clients.watches, Arc::clone(&context), stopped(stop.clone()));
+        let backups = run_backup_controller(
+            scope,
+            &clients.watches,
+            Arc::clone(&context),
+            stopped(stop.clone()),
+        );
         join(clusters, backups)
     }));
     let lost = tokio::select! {
         _ = controllers => None,
-        () = count_on(clusters, &context) => None,
+        () = count_periodically(clusters, &context) => None,
         lost = &mut renewal => Some(lost.context("the task that keeps the lease ended")?),
     };
 

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use super::{
-    clients::{REQUEST_LIMIT, REQUESTS},
+    clients::{REQUEST_TIMEOUT, REQUESTS},
     watches::{CachedCluster, PAGE, changes, spec_changes},
     *,
 };
@@ -35,7 +35,7 @@ fn clients(listener: &TcpListener, limit: Duration) -> Clients {
 #[tokio::test]
 async fn a_refused_request_is_told_and_not_repeated() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let clients = clients(&listener, REQUEST_LIMIT);
+    let clients = clients(&listener, REQUEST_TIMEOUT);
     let (count, requests) = watch::channel(0);
     let server = tokio::spawn(refuse(listener, count));
     let pods = Api::<Pod>::default_namespaced(clients.requests);
@@ -111,7 +111,7 @@ async fn the_backups_of_a_cluster_that_is_gone_are_not_counted() {
     let clusters = [Api::<CretoCluster>::default_namespaced(client)];
 
     tokio::select! {
-        () = count_on(&clusters, &context) => {}
+        () = count_periodically(&clusters, &context) => {}
         _ = requests.next_request() => {}
     }
 
@@ -131,7 +131,7 @@ async fn a_port_that_is_taken_ends_the_start() {
 #[tokio::test]
 async fn the_api_server_has_no_more_requests_at_once_than_allowed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let clients = clients(&listener, REQUEST_LIMIT);
+    let clients = clients(&listener, REQUEST_TIMEOUT);
     let pods = Api::<Pod>::default_namespaced(clients.requests);
 
     let responses = join_all((0..2 * REQUESTS).map(|_| pods.get("prod-0")));
@@ -170,7 +170,7 @@ async fn every_watch_begins_with_a_short_page() {
     };
     let all_began = tokio::select! {
         () = control(None, &client, Arc::clone(&context), std::future::pending()) => false,
-        () = control_backups(None, &client, context, std::future::pending()) => false,
+        () = run_backup_controller(None, &client, context, std::future::pending()) => false,
         () = listed => true,
     };
 
@@ -225,7 +225,7 @@ async fn a_request_that_nobody_answers_ends() {
     let pods = Api::<Pod>::default_namespaced(clients.requests);
 
     let response = tokio::time::timeout(Duration::from_secs(5), pods.get("prod-0")).await;
-    assert!(response.expect("it waiting for ever").is_err());
+    assert!(response.expect("it waits for ever").is_err());
 }
 
 #[test]

@@ -86,7 +86,7 @@ pub(super) async fn control(
 }
 
 /// Runs the controller of CretoBackups until `stop`.
-pub(super) async fn control_backups(
+pub(super) async fn run_backup_controller(
     scope: Option<&str>,
     client: &Client,
     context: Arc<Context>,

@@ -36,7 +36,7 @@ use cretoai_types::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
-pub use crate::schedule::{cron as schedule, never_fires as never_comes};
+pub use crate::schedule::{cron as schedule, never_fires};
 
 /// Settings of the operator itself, from its installation.
 #[derive(Clone, Debug, PartialEq, Eq)]

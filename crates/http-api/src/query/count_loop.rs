@@ -95,8 +95,7 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
         budget: scaled(FIRST_BUDGET, search),
     };
     let mut sizer = PageSizer::new(search);
-    let mut sum = Scanned::default();
-    sum.counts = grouping.zero();
+    let mut sum = Scanned { counts: grouping.zero(), ..Scanned::default() };
     let started = sizer.started;
     let count = |scan| async move {
         match untimed {

@@ -160,8 +160,8 @@ pub(crate) mod simulated {
             };
 
             let last = search.last_of(&records);
-            let mut page = Scanned::default();
-            page.next = (last != search.last()).then(|| search.end_of(last));
+            let next = (last != search.last()).then(|| search.end_of(last));
+            let mut page = Scanned { next, ..Scanned::default() };
             page.counts.total = ENTRIES_PER_RECORD * records.clone().count() as u64;
             let nanoseconds = ENTRIES_PER_RECORD * records.map(self.nanoseconds).sum::<u64>();
             tokio::time::sleep(Duration::from_nanos(nanoseconds)).await;

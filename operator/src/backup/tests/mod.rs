@@ -25,8 +25,8 @@ use crate::{
         backup::{
             deployments, image,
             jobs::{
-                JobBuilder, LOCATION, NODE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label,
-                owner, set_opened_at, upload_name, verify_name,
+                JobBuilder, LOCATION, MIN_SEQUENCE, NODE, RESTORES, Source, UPLOADED, WITNESS,
+                label, owner, set_opened_at, upload_name, verify_name,
             },
             schedule,
         },
@@ -566,7 +566,7 @@ async fn a_backup_says_that_the_definitions_are_older_than_the_operator() {
         () = responses => None,
     };
 
-    assert!(matches!(error, Some(ReconcileError::OldDefinitions(_))), "{error:?}");
+    assert!(matches!(error, Some(ReconcileError::OutdatedCrds(_))), "{error:?}");
     let events = events.join("\n");
     assert!(events.contains("DefinitionsOutdated") && events.contains(".status.place"), "{events}");
 }

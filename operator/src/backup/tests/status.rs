@@ -386,7 +386,7 @@ async fn a_node_that_gives_an_old_archive_makes_no_backup() {
         let upload = |number| {
             let name = upload_name("tonight", number);
             let (mut job, pod) = finished_job(&name, "new", CREATED);
-            job["metadata"]["annotations"] = json!({ (NODE): name, (REACHES): reaches });
+            job["metadata"]["annotations"] = json!({ (NODE): name, (MIN_SEQUENCE): reaches });
             (job, pod)
         };
         let mut jobs: Vec<_> = (0..3).map(upload).collect();

@@ -41,7 +41,7 @@ use tracing::debug;
 
 /// How long a reconfiguration is valid. After that it can no longer take effect, and the operator
 /// may submit another one.
-pub(super) const ORDER_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const RECONFIGURATION_VALIDITY: Duration = Duration::from_secs(15);
 /// How long a reconfiguration that several owners sign is valid. This is an hour less than the
 /// chain allows, because the chain's clock may be behind ours.
 const SIGNED_WITHIN_MS: u64 = ORDER_VALID_MS - 3_600_000;
@@ -168,7 +168,7 @@ async fn signed(
         return Ok(SignedReconfig { ready, consents, ..signed.clone() });
     }
 
-    let validity_ms = u64::try_from(ORDER_LIMIT.as_millis()).unwrap_or_default();
+    let validity_ms = u64::try_from(RECONFIGURATION_VALIDITY.as_millis()).unwrap_or_default();
     let reconfig = valid_for(&observation.clock, validity_ms, reconfiguration, change);
     let message = reconfig.signing_message(epoch.chain);
     let policy = &epoch.validators.admins;
@@ -254,7 +254,7 @@ fn signed_notice(note: String) -> Notice {
 }
 
 /// Submits a reconfiguration to the validators, and waits until the next epoch begins or
-/// [`ORDER_LIMIT`] has passed.
+/// [`RECONFIGURATION_VALIDITY`] has passed.
 pub(super) async fn reconfigure(
     client: &Client,
     observation: &Observation,
@@ -294,7 +294,7 @@ pub(super) async fn reconfigure(
     }
 
     let needed = observation.view.needed(&epoch.validators);
-    while started.elapsed() < ORDER_LIMIT {
+    while started.elapsed() < RECONFIGURATION_VALIDITY {
         tokio::time::sleep(EPOCH_POLL_INTERVAL).await;
 
         let validators = &reconfiguration.validators;
@@ -319,7 +319,7 @@ pub(super) async fn reconfigure(
             }));
         }
     }
-    Err(StepError::NotCarriedOut(reconfiguration.description.clone()))
+    Err(StepError::NotExecuted(reconfiguration.description.clone()))
 }
 
 /// Tells the validators to let these learners copy the chain.

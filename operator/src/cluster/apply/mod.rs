@@ -51,7 +51,7 @@ use kube::{
     api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams, Preconditions},
 };
 use membership::{
-    ORDER_LIMIT, admit_learners, mark_volume, note, note_validators, reconfigure,
+    RECONFIGURATION_VALIDITY, admit_learners, mark_volume, note, note_validators, reconfigure,
     request_signatures, sign_reconfiguration,
 };
 use serde_json::json;
@@ -110,12 +110,12 @@ pub enum StepError {
     },
     /// The PodDisruptionBudget forbids the eviction, because another pod was just disrupted. This
     /// does not count as a failure.
-    #[error("the API server does not evict {pod} now: {why}")]
+    #[error("the API server does not evict {pod} now: {reason}")]
     Fenced {
         /// The pod.
         pod: String,
         /// The API server's message.
-        why: String,
+        reason: String,
     },
     /// An object of this name exists, and belongs to somebody else.
     #[error("{0} exists but does not belong to this CretoCluster; delete or rename it")]
@@ -130,9 +130,9 @@ pub enum StepError {
     /// unless several owners signed it.
     #[error(
         "the validators did not execute this reconfiguration within {limit} s: {0}; retrying",
-        limit = ORDER_LIMIT.as_secs()
+        limit = RECONFIGURATION_VALIDITY.as_secs()
     )]
-    NotCarriedOut(String),
+    NotExecuted(String),
     /// The signer of the admin key gave no signature.
     #[error("the signer {url} of the admin key gave no signature: {source}; retrying")]
     Signer {
@@ -143,7 +143,7 @@ pub enum StepError {
     },
     /// The admin key is to be replaced, but the named holder of the current key did not sign.
     #[error(
-        "{holder}, does not sign with the chain's present admin key {needed}: {why}; name the \
+        "{holder}, does not sign with the chain's present admin key {needed}: {reason}; name the \
         Secret or the signer that has it"
     )]
     FormerAdmin {
@@ -152,7 +152,7 @@ pub enum StepError {
         /// The fingerprint of that key.
         needed: String,
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// The step needs the admin key or the control key, which is not the one that the plan assumed.
     #[error("the admin key or the control key changed meanwhile; retrying")]
@@ -307,7 +307,7 @@ pub async fn apply(
                 related: None,
             }))
         }
-        Step::ReplacePod { pod, uid, how, why: reason, volume, .. } => {
+        Step::ReplacePod { pod, uid, how, reason, volume, .. } => {
             let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
             let result = match how {
                 Removal::Evict => evict(&pods, pod, uid).await,
@@ -322,7 +322,7 @@ pub async fn apply(
                 Err(kube::Error::Api(status)) if status.code == TOO_MANY_REQUESTS => {
                     return Err(StepError::Fenced {
                         pod: pod.clone(),
-                        why: status.message.clone(),
+                        reason: status.message.clone(),
                     });
                 }
                 Err(error) => return Err(api_error(format!("replacing pod {pod}"))(error)),

@@ -121,7 +121,7 @@ fn former_signer(signer: &AdminSigner) -> String {
 /// Returns the error for a holder of the current admin key that does not sign for the next one.
 fn former_admin_error(holder: &str, policy: &AdminPolicy, reason: String) -> StepError {
     let needed: Vec<_> = policy.keys.iter().map(|key| key.fingerprint().to_string()).collect();
-    StepError::FormerAdmin { holder: holder.to_owned(), needed: needed.join(", "), why: reason }
+    StepError::FormerAdmin { holder: holder.to_owned(), needed: needed.join(", "), reason }
 }
 
 /// Returns the chain's current admin key, which the key in the spec is to replace. Also returns its

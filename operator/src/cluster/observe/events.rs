@@ -68,7 +68,7 @@ pub fn newest_create_failure(events: &[KubeEvent]) -> Option<String> {
 
 /// Returns, by pod name, why the containers of scheduled pods have not started for a while: for
 /// example a volume that another host holds, a missing Secret, or the pod network.
-pub async fn hindrances(
+pub async fn start_failures(
     client: &Client,
     namespace: &str,
     pods: &[KubePod],

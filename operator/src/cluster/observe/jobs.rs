@@ -1,7 +1,7 @@
 //! Reads the Jobs of backups, restores and searches for the observe stage, together with the Events
 //! that say why they do not start.
 
-use super::events::{hindrances, pods_refused};
+use super::events::{pods_refused, start_failures};
 use crate::{
     cluster::snapshot::ScheduleRuns,
     failure::Failure,
@@ -29,7 +29,7 @@ pub(crate) async fn inspect(
     }
 
     if let Some((pod, reason)) =
-        hindrances(client, namespace, &observed.pods, now).await.pop_first()
+        start_failures(client, namespace, &observed.pods, now).await.pop_first()
     {
         observed.blocker = Some(format!("pod {pod} does not start: {reason}").into());
     } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {

@@ -21,7 +21,7 @@ pub(crate) mod restore;
 mod safeguards;
 mod zones;
 
-pub use events::{hindrances, newest_create_failure, pods_refused, unprovisioned};
+pub use events::{newest_create_failure, pods_refused, start_failures, unprovisioned};
 pub use nodes::{KnownEpoch, PodIdentityError, check_claims, check_token};
 pub use objects::{read_ceremony, read_genesis, read_key};
 pub use safeguards::retained_safeguards;
@@ -203,7 +203,7 @@ pub async fn observe(
 
     // Some failures of pods and volume claims show only in Events.
     let mut start_failures =
-        hindrances(client, &view.cluster.names.namespace, &pods.items, now).await;
+        start_failures(client, &view.cluster.names.namespace, &pods.items, now).await;
     for pod in view.pods.values_mut() {
         let hindrance = start_failures.remove(&pod.name);
         let message = hindrance.map(|reason| format!("its container does not start: {reason}"));
@@ -370,7 +370,7 @@ async fn gateway_failure(
     let failures = pods.iter().filter_map(|pod| Some((pod.name_any(), failure(pod)?)));
     let mut failures: BTreeMap<String, String> = failures.collect();
     if failures.is_empty() {
-        failures = hindrances(client, &names.namespace, &pods, now).await;
+        failures = start_failures(client, &names.namespace, &pods, now).await;
     }
     Ok(failures.pop_first().map(|(pod, reason)| format!("{pod}: {reason}")))
 }

@@ -226,7 +226,7 @@ async fn what_others_have_in_the_namespace_is_read_page_by_page() {
     });
     let pods: [KubePod; 1] = [serde_json::from_value(pod).unwrap()];
 
-    let observing = hindrances(&client, "apps", &pods, "2026-01-01T00:01:00Z".parse().unwrap());
+    let observing = start_failures(&client, "apps", &pods, "2026-01-01T00:01:00Z".parse().unwrap());
     let serving = async {
         for (token, next, uid) in [("", "more", "of-another"), ("more", "", "u")] {
             let (request, responder) = server.next_request().await.unwrap();

@@ -139,7 +139,7 @@ fn step(view: &ClusterView, member: &Member) -> Option<Step> {
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: if pod.ready { Removal::Evict } else { Removal::Delete },
-        why: "the chain holds proof that it violated the protocol; its volume is replaced, too",
+        reason: "the chain holds proof that it violated the protocol; its volume is replaced, too",
         volume: Some((volume.name.clone(), volume.uid.clone())),
     })
 }

@@ -647,7 +647,7 @@ fn key_renewal(
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: Removal::Delete,
-        why: "its key can never vote again, and it starts with a fresh one",
+        reason: "its key can never vote again, and it starts with a fresh one",
         volume: None,
     })
 }

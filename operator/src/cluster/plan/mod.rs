@@ -10,9 +10,9 @@
 //!
 //! - Nothing is done while a terminal error needs a person's decision.
 //! - The genesis is created only if this very reconcile attested every validator, on an empty
-//! volume of this cluster.
+//!   volume of this cluster.
 //! - At most one step of a plan disrupts a node, and only within the disruption [`Budget`] that all
-//! such steps share.
+//!   such steps share.
 
 mod assessment;
 mod bootstrap;

@@ -64,7 +64,7 @@ pub(super) fn next_replacement(
             pod: pod.name.clone(),
             uid: pod.uid.clone(),
             how: Removal::Delete,
-            why: reason,
+            reason,
             volume: None,
         }));
     }
@@ -97,7 +97,7 @@ pub(super) fn next_replacement(
             Allowance::Free | Allowance::QuorumStays if pod.ready => Removal::Evict,
             Allowance::Free | Allowance::QuorumStays => Removal::Delete,
         },
-        why: reason,
+        reason,
         volume: None,
     }))
 }
@@ -132,7 +132,7 @@ pub(super) fn next_full(
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: Removal::Delete,
-        why: RESIZE,
+        reason: RESIZE,
         volume: None,
     })
 }

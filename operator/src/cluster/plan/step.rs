@@ -149,7 +149,7 @@ pub enum Step {
         /// Whether the pod is evicted or deleted.
         how: Removal,
         /// The human-readable reason.
-        why: &'static str,
+        reason: &'static str,
         /// The name and UID of the volume claim to delete too, if the pod is to lose its data.
         volume: Option<(String, String)>,
     },

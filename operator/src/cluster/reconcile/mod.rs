@@ -3,7 +3,7 @@
 //! A reconcile has three parts:
 //!
 //! 1. The chain, which is the validator pods and the ledger that they run. Each round observes the
-//! objects and the nodes, plans steps, and applies them.
+//!    objects and the nodes, plans steps, and applies them.
 //! 2. The components around the chain, such as credentials, the archiver and backups.
 //! 3. The status, and an Event for each change in it.
 //!
@@ -393,7 +393,8 @@ async fn report_invalid_spec(
 ) -> Result<Reconciled, ReconcileError> {
     let reason = Reason::Refused(TerminalReason::InvalidSpec);
     let generation = generation.unwrap_or_default();
-    let status = status::without_view(previous, generation, reason, message, context.clock.now());
+    let status =
+        status::for_invalid_spec(previous, generation, reason, message, context.clock.now());
 
     let published = context.states.of(&cluster_ref.uid, |state| state.last_published(previous));
     let is_reported = status::find(&published.conditions, condition::DEGRADED)
@@ -743,7 +744,7 @@ async fn write_status(
         }
         Err(error) => {
             let error = ReconcileError::of_status(error);
-            if is_first_attempt && matches!(error, ReconcileError::OldDefinitions(_)) {
+            if is_first_attempt && matches!(error, ReconcileError::OutdatedCrds(_)) {
                 let notice = Notice {
                     reason: "DefinitionsOutdated",
                     action: "Report",

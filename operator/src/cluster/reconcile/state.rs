@@ -266,7 +266,7 @@ const fn is_reconfiguration_error(error: &StepError) -> bool {
         StepError::Signer { .. }
             | StepError::FormerAdmin { .. }
             | StepError::ReconfigurationRejected { .. }
-            | StepError::NotCarriedOut(_)
+            | StepError::NotExecuted(_)
     )
 }
 
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_step_that_fails_is_tried_ever_later_until_the_spec_changes() {
-        let error = |message: &str| Arc::new(StepError::NotCarriedOut(message.to_string()));
+        let error = |message: &str| Arc::new(StepError::NotExecuted(message.to_string()));
         let mut state = ClusterState::new();
         let start = Instant::now();
         let mut now = start;
@@ -330,7 +330,7 @@ mod tests {
         let mut state = ClusterState::new();
         let now = Instant::now();
         for sequence in 0..3 {
-            let error = StepError::NotCarriedOut(format!("at sequence {sequence}: void"));
+            let error = StepError::NotExecuted(format!("at sequence {sequence}: void"));
             assert!(state.record_failure("order", Arc::new(error), now));
         }
         assert!(

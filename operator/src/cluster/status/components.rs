@@ -32,7 +32,7 @@ use crate::{
     },
     failure::Failure,
     resources::backup::schedule,
-    spec::{Cluster, never_comes},
+    spec::{Cluster, never_fires},
     text::shorten,
 };
 use anyhow::{Result, ensure};
@@ -178,7 +178,7 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
     let schedule_text = spec.and_then(|spec| spec.schedule.as_deref());
     // The API server accepts a schedule that never fires.
     if let Some(text) =
-        schedule_text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_comes(text))
+        schedule_text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_fires(text))
     {
         problems.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }

@@ -21,7 +21,7 @@ pub(super) const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
 /// Updates `status` with the facts that `w` nodes agree on, and keeps the others.
 ///
 /// The sequence never decreases, because nodes that are behind may be the only ones that respond.
-pub(super) fn take_facts(
+pub(super) fn update_agreed_facts(
     status: &mut CretoClusterStatus,
     participation: &Participation,
     now: Timestamp,

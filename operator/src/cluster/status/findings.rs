@@ -9,7 +9,7 @@ use super::{
     domains::failure_domains,
     hibernation,
     keys::keys,
-    progressing::{for_tools, progressing},
+    progressing::{kstatus_conditions, progressing},
     quorum::quorum,
     ready::{fenced, ready, steady},
     reason::{Finding, Reason, condition, condition_status},
@@ -58,7 +58,7 @@ pub(super) fn findings(
     };
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
     let degraded = safeguards::report_undecided(cluster, degraded);
-    let [reconciling, stalled] = for_tools(&progressing);
+    let [reconciling, stalled] = kstatus_conditions(&progressing);
 
     let preflight = assessment.preflight.as_ref().map(|preflight| Finding {
         kind: condition::PREFLIGHT,

@@ -53,13 +53,13 @@ use columns::quorum_column;
 use conditions::{conditions, sentence};
 use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus};
 use cretoai_types::MAX_MEMBERS;
-use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
+use facts::{candidate_status, keep_keys, member_status, restored, update_agreed_facts};
 use findings::findings;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
 };
-use progressing::for_tools;
+use progressing::kstatus_conditions;
 use reason::Finding;
 
 /// Agreed facts younger than this remain valid although the latest observation has failed.
@@ -119,7 +119,7 @@ pub fn derive(
     if status.bootstrapped {
         status.safeguards = Some(cluster.safeguards.clone());
     }
-    take_facts(&mut status, participation, now);
+    update_agreed_facts(&mut status, participation, now);
 
     let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let mut quorum = QuorumStatus {
@@ -234,7 +234,7 @@ pub fn derive(
 ///
 /// The facts are kept. The conditions that depend on the spec report `reason` and `message`.
 #[must_use]
-pub fn without_view(
+pub fn for_invalid_spec(
     previous: &CretoClusterStatus,
     generation: i64,
     reason: Reason,
@@ -247,7 +247,7 @@ pub fn without_view(
     let progressing = finding(condition::PROGRESSING, "False");
 
     // Without these, tools would consider this generation settled because the previous one was.
-    let mut findings = Vec::from(for_tools(&progressing));
+    let mut findings = Vec::from(kstatus_conditions(&progressing));
     findings.extend([
         finding(condition::READY, "Unknown"),
         finding(condition::QUORUM, "Unknown"),

@@ -88,7 +88,7 @@ fn is_bootstrap_overdue(cluster: &Cluster, assessment: &Assessment, now: Timesta
 /// Translates Progressing into the kstatus conditions Reconciling and Stalled, in that order.
 ///
 /// A cluster that is not progressing is stalled, unless its reason says that it is idle on purpose.
-pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
+pub(super) fn kstatus_conditions(progressing: &Finding) -> [Finding; 2] {
     let is_reconciling = progressing.status == "True";
     let is_idle_on_purpose = matches!(
         progressing.reason,

@@ -55,7 +55,7 @@ pub const OF: &str = "cretoai.io/backup";
 /// Annotation on an upload: the pod that it reads from.
 pub const NODE: &str = "cretoai.io/node";
 /// Annotation on an upload: the sequence number that its backup has to reach.
-pub const REACHES: &str = "cretoai.io/reaches";
+pub const MIN_SEQUENCE: &str = "cretoai.io/reaches";
 /// Annotation on the Jobs of a backup: the destination, as in the spec.
 pub const LOCATION: &str = "cretoai.io/place";
 /// Annotation on an upload: what the live validators reported when the archive was opened.

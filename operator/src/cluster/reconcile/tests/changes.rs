@@ -523,7 +523,7 @@ async fn remove_pod(
     };
     let pod = "prod-1".to_string();
     let uid = "pod-1".to_string();
-    let step = Step::ReplacePod { ordinal: 1, pod, uid, how, why: "a test", volume: None };
+    let step = Step::ReplacePod { ordinal: 1, pod, uid, how, reason: "a test", volume: None };
 
     let result = apply::apply(&client, &observation, &step).await;
     let (method, path, body) = server.await.unwrap();

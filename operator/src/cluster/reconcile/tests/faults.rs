@@ -66,7 +66,7 @@ async fn an_operator_that_is_newer_than_its_definitions_says_what_to_upgrade() {
 
     for _ in 0..3 {
         let error = reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap_err();
-        assert!(matches!(error, ReconcileError::OldDefinitions(_)), "{error}");
+        assert!(matches!(error, ReconcileError::OutdatedCrds(_)), "{error}");
     }
 
     let published =

@@ -243,7 +243,8 @@ fn a_status_without_a_look_keeps_the_facts() {
     let world = World::alive(4);
     let before = world.resource.status.clone().unwrap();
 
-    let status = without_view(&before, 7, Reason::ReconcileFailed, "the API server is away", at(1));
+    let status =
+        for_invalid_spec(&before, 7, Reason::ReconcileFailed, "the API server is away", at(1));
     assert_eq!(
         (status.sequence, &status.members, status.observed_generation),
         (before.sequence, &before.members, Some(7))
@@ -262,7 +263,7 @@ fn a_spec_that_makes_no_chain_is_never_called_settled() {
     let reason = Reason::Refused(TerminalReason::InvalidSpec);
     let message = "no schedule";
 
-    let after = without_view(&before, 2, reason, message, at(1));
+    let after = for_invalid_spec(&before, 2, reason, message, at(1));
     assert_eq!(is(&after, condition::RECONCILING).0, "False");
     assert_eq!(is(&after, condition::STALLED), ("True", "InvalidSpec", message));
     assert_eq!(after.summary.unwrap().status, message, "and not that it is paused");
@@ -273,7 +274,7 @@ fn backups_are_not_called_healthy_while_none_is_made() {
     let mut before = status(&World::alive(4));
     let backup_status = |before: &CretoClusterStatus| {
         let reason = Reason::Refused(TerminalReason::InvalidSpec);
-        let after = without_view(before, 2, reason, "no schedule", at(1));
+        let after = for_invalid_spec(before, 2, reason, "no schedule", at(1));
         find(&after.conditions, condition::BACKUP).map(|backups| backups.status.clone())
     };
 

@@ -98,7 +98,7 @@ fn an_admin_key_that_cannot_take_the_place_of_another_is_not_called_the_chains()
     let error = Arc::new(StepError::FormerAdmin {
         holder: "Secret former".into(),
         needed: "a1".into(),
-        why: "it is missing".into(),
+        reason: "it is missing".into(),
     });
 
     let status = status_of(&world.view(), &[error], at(0));

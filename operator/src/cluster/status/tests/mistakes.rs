@@ -75,7 +75,7 @@ fn failed_restore_is_stalled_until_it_makes_progress() {
     assert!(stalled(Restore::Starting, 1).starts_with("Failed"), "the Job is only retried");
     assert_eq!(stalled(Restore::Running, 1), "");
     assert_eq!(stalled(Restore::Running, 600), "");
-    assert_eq!(stalled(Restore::Blocked, 11), "Hindered");
+    assert_eq!(stalled(Restore::Blocked, 11), "Blocked");
 }
 
 #[test]
