@@ -1,4 +1,7 @@
-//! `spec.keys.admin`: an admin key that the user brings.
+//! The schema of `spec.keys.admin`: an admin key that the user provides.
+//!
+//! The admin key signs the genesis (the chain's founding document) and every change of the
+//! validators. Without this field, the operator generates the key.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

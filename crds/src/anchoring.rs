@@ -1,4 +1,7 @@
-//! `CretoCluster.spec.backup.continuous.anchoring`.
+//! The schema of `spec.backup.continuous.anchoring`.
+//!
+//! An anchor is a signed statement of how far the ledger has come. Outside servers, the witnesses,
+//! cosign a log of anchors, so that an auditor can detect a rewritten history.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,9 @@
-//! Backups: `CretoCluster.spec.backup`, and the kind `CretoBackup`.
+//! The schemas of backups and restores: `spec.backup` and `spec.bootstrap` of a CretoCluster, the
+//! matching parts of its status, and the kind `CretoBackup`.
+//!
+//! A CretoBackup is one upload of the ledger to a bucket. Between backups, the archiver pod copies
+//! new records there. A sequence is a record's position in the ledger. A restore starts a new chain
+//! that continues the old one's records.
 
 use crate::{
     anchoring::Anchoring,
@@ -105,11 +110,12 @@ impl Backup {
 
     /// Sets `takeOverFrom`, if there are witnesses. Returns whether there are.
     pub fn take_over_anchors(&mut self, from: Option<String>) -> bool {
-        let anchoring = self.continuous.as_mut().and_then(|it| it.anchoring.as_mut());
+        let anchoring =
+            self.continuous.as_mut().and_then(|continuous| continuous.anchoring.as_mut());
         anchoring.map(|anchoring| anchoring.take_over_from = from).is_some()
     }
 
-    /// The Secret with every backup key that the operator has seen.
+    /// Returns the name of the Secret with every backup key that the operator has seen.
     #[must_use]
     pub fn key_ring(cluster: &str) -> String {
         format!("{cluster}-backup-keyring")
@@ -322,7 +328,7 @@ impl Default for Retention {
 }
 
 impl Retention {
-    /// The hours of `max_age`, if it is one.
+    /// Returns `max_age` in hours, or `None` if it is absent or malformed.
     #[must_use]
     pub fn max_hours(&self) -> Option<u32> {
         let age = self.max_age.as_deref()?;
@@ -563,17 +569,19 @@ pub struct CretoBackupStatus {
 }
 
 impl CretoBackupStatus {
-    /// Whether the backup is in `destination`. One that records no location is assumed to be.
+    /// Returns true if the backup is in `destination`, or if its status records no location.
     #[must_use]
     pub fn is_in(&self, destination: &Destination) -> bool {
-        let place = destination.location();
+        let location = destination.location();
         self.place
             .as_ref()
-            .is_none_or(|own| own.trim_end_matches('/') == place.trim_end_matches('/'))
+            .is_none_or(|own| own.trim_end_matches('/') == location.trim_end_matches('/'))
     }
 
-    /// The destination from which to restore this backup. `present` supplies current credentials if
-    /// it is the same location. `None` if only an earlier release's `place` names another one.
+    /// Returns the destination from which to restore this backup.
+    ///
+    /// If `present` is the same location, it supplies the current credentials, while the key stays
+    /// the backup's own. Returns `None` if the status has only `place`, and `present` is not there.
     #[must_use]
     pub fn source(&self, present: Option<&Destination>) -> Option<Destination> {
         let Some(present) = present.filter(|present| self.is_in(present)) else {

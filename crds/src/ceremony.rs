@@ -1,14 +1,17 @@
-//! The files by which several owners found a chain and change it. ConfigMap `NAME-ceremony` holds
-//! them, each under the name of its owner with one of these extensions.
+//! The file extensions of the ceremony, in which several owners create a chain or change it.
+//!
+//! Each owner runs its own CretoCluster, and they exchange files through the ConfigMap
+//! `NAME-ceremony`. A file's key is its owner's name with one of these extensions. The genesis is
+//! the chain's founding document, and a reconfiguration changes its validators or admin keys.
 
 /// Extension of the file with an owner's offer.
 pub const OFFER: &str = ".offer";
 /// Extension of the file with an owner's signature of the genesis.
 pub const SIGNATURE: &str = ".signature";
-/// Extension of the file with the genesis of a living chain, for an owner who joins.
+/// Extension of the file with the genesis of a running chain, for an owner who joins.
 pub const GENESIS: &str = ".genesis";
-/// Extension of the file with an order that an owner asks the others to sign.
+/// Extension of the file with a reconfiguration that an owner asks the others to sign.
 pub const ORDER: &str = ".order";
-/// Extension of the file with an owner's signature of another owner's order. An owner who joins
-/// agrees in the same way to the order that admits it.
+/// Extension of the file with an owner's signature of another owner's reconfiguration. An owner who
+/// joins agrees in the same way to the reconfiguration that admits it.
 pub const APPROVAL: &str = ".approval";

@@ -1,4 +1,5 @@
-//! The callers that a cluster admits, as the operator stores them and backups carry them.
+//! The list of API clients that a cluster's gateway admits. The operator stores it in a Secret, and
+//! backups carry it.
 //!
 //! A token is derived from the cluster's seed and a random nonce. The list thus holds no token, and
 //! a recovery file with the seed also restores clients that were added or rotated later.
@@ -19,13 +20,13 @@ pub const TOKENS_KEY: &str = "clients.toml";
 /// The key of the seed in [`seed_secret`].
 pub const SEED_KEY: &str = "seed";
 
-/// The Secret with the list.
+/// Returns the name of the Secret with the list.
 #[must_use]
 pub fn list_secret(cluster: &str) -> String {
     format!("{cluster}-api-clients")
 }
 
-/// The Secret with the seed. No pod mounts it.
+/// Returns the name of the Secret with the seed. No pod mounts it.
 #[must_use]
 pub fn seed_secret(cluster: &str) -> String {
     format!("{cluster}-api-seed")
@@ -56,12 +57,12 @@ pub struct ClientList {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Issued {
-    /// Its entry in the spec.
+    /// The client's entry in the spec.
     pub spec: ApiClient,
     /// The part of that entry which gateways admit, while the rest waits for a protective rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub narrowed: Option<ApiClient>,
-    /// Selects the current token.
+    /// The random value from which, with the seed, the current token is derived.
     pub nonce: String,
     /// The SHA-256 of the current token.
     pub sha256: String,
@@ -78,7 +79,7 @@ impl Issued {
         self.narrowed.as_ref().unwrap_or(&self.spec)
     }
 
-    /// The current token.
+    /// Derives the current token from the cluster's `seed`.
     #[must_use]
     pub fn token(&self, seed: &[u8]) -> String {
         let key = blake3::derive_key("cretoai.io 2026 the token of a client", seed);
@@ -94,14 +95,14 @@ fn mac(seed: &[u8], json: &str) -> blake3::Hash {
 }
 
 impl ClientList {
-    /// The list, authenticated with `seed`.
+    /// Encodes the list, with a MAC whose key is derived from `seed`.
     #[must_use]
     pub fn encode(&self, seed: &[u8]) -> String {
         let json = serde_json::json!(self).to_string();
         format!("{} {}\n{json}", self.revision, mac(seed, &json))
     }
 
-    /// Reads a list from a trusted source.
+    /// Reads a list from a trusted source, without checking its MAC.
     ///
     /// # Errors
     /// If the text is no list.
@@ -110,13 +111,16 @@ impl ClientList {
         serde_json::from_str(json).context("the client list is malformed")
     }
 
-    /// Reads a list from a bucket.
+    /// Reads a list from an untrusted source, such as a bucket, and checks its MAC.
     ///
     /// # Errors
     /// If it was altered, or written with another seed.
     pub fn verify(text: &str, seed: &[u8]) -> Result<Self> {
-        let (list, (head, json)) = (Self::decode(text)?, text.split_once('\n').unwrap_or_default());
-        let tag = head.strip_prefix(&format!("{} ", list.revision)).and_then(|it| it.parse().ok());
+        let list = Self::decode(text)?;
+
+        let (header, json) = text.split_once('\n').unwrap_or_default();
+        let tag =
+            header.strip_prefix(&format!("{} ", list.revision)).and_then(|hex| hex.parse().ok());
         ensure!(tag == Some(mac(seed, json)), "the client list was altered, or has another seed");
         Ok(list)
     }

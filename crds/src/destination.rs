@@ -1,4 +1,5 @@
-//! Where backups are stored, and how their Jobs authenticate.
+//! The schema of a backup destination: a bucket of S3, Azure or Google, and how pods authenticate
+//! to it. [`Destination::store`] gives the operator and the plugin one view of all three.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -155,7 +156,7 @@ fn name_rule() -> kube::core::Rule {
         .message("give the name alone, in lower case and without a scheme; a path goes into prefix")
 }
 
-/// A rule for the S3 settings of a destination. Earlier releases accepted what it rejects, so an
+/// Returns a rule for the S3 settings of a destination. Stored objects may violate it, so an
 /// unchanged destination passes.
 fn s3_rule(is_valid: &str, message: &str) -> kube::core::Rule {
     let unchanged = "(oldSelf.hasValue() && oldSelf.value() == self)";
@@ -194,22 +195,22 @@ pub struct Store<'a> {
 }
 
 impl Destination {
-    /// The settings of whichever store is set.
+    /// Returns the settings of whichever store is set.
     #[must_use]
     pub fn store(&self) -> Store<'_> {
         let (bucket, settings) = match (&self.s3, &self.azure, &self.gcs) {
             (Some(S3 { bucket, prefix, endpoint, credentials_secret, ca_config_map, .. }), ..) => {
                 (bucket.clone(), [prefix, endpoint, credentials_secret, ca_config_map])
             }
-            (_, Some(it), _) => (format!("az://{}", it.container), it.access.settings()),
-            (.., Some(it)) => (format!("gs://{}", it.bucket), it.access.settings()),
+            (_, Some(azure), _) => (format!("az://{}", azure.container), azure.access.settings()),
+            (.., Some(gcs)) => (format!("gs://{}", gcs.bucket), gcs.access.settings()),
             (None, None, None) => return Store::default(),
         };
         let [prefix, endpoint, credentials_secret, ca_config_map] = settings.map(Option::as_deref);
         Store { bucket, prefix, endpoint, credentials_secret, ca_config_map }
     }
 
-    /// The keys of the credentials Secret, and whether each is optional.
+    /// Returns the keys of the credentials Secret, and whether each is optional.
     #[must_use]
     pub const fn credential_keys(&self) -> &'static [(&'static str, bool)] {
         match (&self.s3, &self.azure) {
@@ -229,8 +230,8 @@ impl Destination {
         }
     }
 
-    /// The location as a URL, such as `s3://chains/prod`. It identifies the destination, whatever
-    /// its credentials are.
+    /// Returns the location as a URL, such as `s3://chains/prod`. It identifies the destination,
+    /// whatever its credentials are.
     #[must_use]
     pub fn location(&self) -> String {
         let Store { bucket, prefix, endpoint, .. } = self.store();
@@ -249,12 +250,18 @@ pub(crate) mod as_json {
     use super::Destination;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub fn serialize<S: Serializer>(list: &[Destination], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(list.iter().map(|destination| serde_json::json!(destination).to_string()))
+    pub fn serialize<S: Serializer>(
+        list: &[Destination],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer
+            .collect_seq(list.iter().map(|destination| serde_json::json!(destination).to_string()))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Destination>, D::Error> {
-        let texts = Vec::<String>::deserialize(from)?;
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<Destination>, D::Error> {
+        let texts = Vec::<String>::deserialize(deserializer)?;
         texts.iter().map(|text| serde_json::from_str(text).map_err(D::Error::custom)).collect()
     }
 }

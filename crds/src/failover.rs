@@ -1,4 +1,7 @@
-//! The parts of the spec and the status that concern a second region.
+//! The parts of the spec and the status that concern failover to a second region.
+//!
+//! A standby is a CretoCluster without a chain that waits to be restored from a replica of the
+//! bucket. A successor is a restored chain that continues this cluster's chain.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;

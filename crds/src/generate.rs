@@ -1,4 +1,7 @@
-//! The CustomResourceDefinitions as YAML.
+//! Generates the CustomResourceDefinitions and the other files that `crdgen` writes.
+//!
+//! kube-rs derives the schemas. This module then adds the bounds and rules that the derive cannot
+//! express, and keeps each definition small enough for `kubectl apply`.
 
 use crate::{CretoBackup, CretoCluster};
 use anyhow::{Context, Result, ensure};
@@ -24,7 +27,7 @@ const NEVER_PRUNE: [(&str, &str); 2] = [
 
 const HEADER: &str = "# Generated from crds/src by `make crds`. Do not edit.\n";
 
-/// The CustomResourceDefinition of CretoCluster.
+/// Returns the CustomResourceDefinition of CretoCluster.
 ///
 /// Kubernetes' own types in it (affinity, tolerations) come without their descriptions, which
 /// `kubectl explain pod.spec` shows: with them the definition would be five times as large.
@@ -49,38 +52,40 @@ pub fn crd() -> Result<CustomResourceDefinition> {
         let schema = spec
             .pointer_mut(kubernetes_type)
             .with_context(|| format!("the CRD lacks {kubernetes_type}"))?;
-        for below in ["properties", "items"] {
-            if let Some(below) = schema.get_mut(below) {
-                drop_descriptions(below);
+        for key in ["properties", "items"] {
+            if let Some(children) = schema.get_mut(key) {
+                drop_descriptions(children);
             }
         }
     }
+
     let schema = crd
         .pointer_mut("/spec/versions/0/schema/openAPIV3Schema")
         .context("the CRD has no schema")?;
-    narrow(schema);
+    tighten_schema(schema);
+
     let rules =
         schema["x-kubernetes-validations"].as_array_mut().context("the CRD has no rules")?;
     rules.extend(crate::safeguards::omission_rules().iter().map(|rule| json!(rule)));
-    begin_unseen(&mut crd)?;
+    set_default_status(&mut crd)?;
     serde_json::from_value(crd).context("the CRD does not read back")
 }
 
-/// The CustomResourceDefinition of CretoBackup.
+/// Returns the CustomResourceDefinition of CretoBackup.
 ///
 /// # Errors
 /// If a type has no JSON form, which the tests exclude.
 pub fn backup_crd() -> Result<CustomResourceDefinition> {
     let mut crd =
         serde_json::to_value(CretoBackup::crd()).context("CretoBackup has no JSON form")?;
-    narrow(&mut crd);
-    begin_unseen(&mut crd)?;
+    tighten_schema(&mut crd);
+    set_default_status(&mut crd)?;
     serde_json::from_value(crd).context("the CRD does not read back")
 }
 
-/// Gives a resource a status of no generation until the operator writes one. Flux and others that
-/// wait by kstatus take a resource without a status for ready.
-fn begin_unseen(crd: &mut Value) -> Result<()> {
+/// Defaults the status to `observedGeneration: -1` until the operator writes one. Flux and other
+/// tools that wait by kstatus treat a resource without a status as ready.
+fn set_default_status(crd: &mut Value) -> Result<()> {
     let status = crd
         .pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/status")
         .and_then(Value::as_object_mut)
@@ -89,27 +94,28 @@ fn begin_unseen(crd: &mut Value) -> Result<()> {
     Ok(())
 }
 
-/// Says in the schema what the types say: the API server does not look at the format int32 and
-/// takes any text for a quantity. Without this it would accept what this operator cannot read, or
-/// what Kubernetes refuses only later.
-fn narrow(schema: &mut Value) {
+/// Adds bounds to each int32 and a pattern to each quantity.
+///
+/// The API server ignores the format int32 and accepts any text as a quantity. It would thus store
+/// what the operator cannot read, or what Kubernetes rejects only later.
+fn tighten_schema(schema: &mut Value) {
     match schema {
         Value::Object(map) => {
             if map.get("format").and_then(Value::as_str) == Some("int32") {
                 map.entry("minimum").or_insert_with(|| json!(i32::MIN));
                 map.entry("maximum").or_insert_with(|| json!(i32::MAX));
             }
-            let quantity = map
+            let is_quantity = map
                 .get("description")
                 .and_then(Value::as_str)
                 .is_some_and(|text| text.starts_with("Quantity is a fixed-point"));
-            if quantity {
+            if is_quantity {
                 map.insert("description".into(), json!("A quantity, such as 500m or 1Gi."));
                 map.insert("pattern".into(), json!(QUANTITY));
             }
-            map.values_mut().for_each(narrow);
+            map.values_mut().for_each(tighten_schema);
         }
-        Value::Array(values) => values.iter_mut().for_each(narrow),
+        Value::Array(values) => values.iter_mut().for_each(tighten_schema),
         _ => {}
     }
 }
@@ -127,7 +133,7 @@ fn drop_descriptions(schema: &mut Value) {
     }
 }
 
-/// The generated files: path below the root of the repository, and content.
+/// Returns the generated files: path below the root of the repository, and content.
 ///
 /// # Errors
 /// If a definition is too large for `kubectl apply`, or Helm would take part of it for a template.
@@ -143,11 +149,12 @@ pub fn files() -> Result<Vec<(String, String)>> {
         files.push((format!("charts/creto-crds/templates/{name}"), yaml));
         files.push((format!("charts/creto-operator/templates/crds/{name}"), optional));
     }
+
     files.push(("docs/reference/conditions.md".into(), crate::conditions::reference()));
     Ok(files)
 }
 
-/// The YAML for the Helm chart, with an annotation by which `helm uninstall` keeps the definition.
+/// Returns the chart's YAML, with an annotation by which `helm uninstall` keeps the definition.
 fn chart_yaml(mut crd: CustomResourceDefinition) -> Result<String> {
     crd.metadata
         .annotations
@@ -161,13 +168,16 @@ fn chart_yaml(mut crd: CustomResourceDefinition) -> Result<String> {
     Ok(yaml)
 }
 
+/// Serializes `crd`, and checks that it parses back unchanged and fits the size limit.
 fn to_yaml(crd: &CustomResourceDefinition) -> Result<String> {
     let value = serde_json::to_value(crd).context("the CRD has no JSON form")?;
     let yaml =
         format!("{HEADER}{}", serde_saphyr::to_string(&value).context("the CRD has no YAML form")?);
-    let again: Value =
+
+    let parsed: Value =
         serde_saphyr::from_str(&yaml).context("the generated YAML does not parse")?;
-    ensure!(json!(again) == value, "the generated YAML reads back as something else");
+    ensure!(json!(parsed) == value, "the generated YAML reads back as something else");
+
     let bytes = value.to_string().len();
     ensure!(
         bytes <= MAX_JSON_BYTES,

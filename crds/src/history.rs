@@ -1,4 +1,7 @@
-//! `CretoCluster.spec.backup.continuous.history`.
+//! The schema of `spec.backup.continuous.history`.
+//!
+//! Nodes may prune old records from their volumes. History readers are pods through which the
+//! gateway still serves those records, from the backup bucket.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

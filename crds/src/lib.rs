@@ -3,8 +3,8 @@
 //! The binary `crdgen` generates the YAML in `crds/yaml` and `charts/creto-crds` from these types,
 //! and checks that it is fresh.
 //!
-//! The rule: every field is one that the operator acts on, every refusal is a sentence that names
-//! the field and the fix, and every list, map and string has a bound.
+//! Invariant: every field is one that the operator acts on, every rejection is a sentence that
+//! names the field and the fix, and every list, map and string has a bound.
 
 // Doc comments are the descriptions in the CRDs, which are plain text.
 #![allow(rustdoc::bare_urls)]

@@ -1,5 +1,7 @@
-//! `spec.members`: validators that this CretoCluster does not run. Either other owners run them, or
-//! this owner does on machines outside of Kubernetes.
+//! The schema of `spec.members`: validators (voting nodes) that this CretoCluster does not run.
+//!
+//! Either other owners run them, each with its own CretoCluster and admin key, or this owner does,
+//! on machines outside of Kubernetes.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! Which field manager owns the spec of a CretoCluster.
+//! Finds out which field manager owns the spec of a CretoCluster, and transfers that ownership.
+//! `kubectl creto restore` creates the resource, but the user's manifest has to control it later.
 //!
 //! Server-side apply removes a field only if no other manager owns it. So a plugin that kept what
 //! it wrote would turn the removal of a client from the manifest into a no-op.
@@ -12,13 +13,13 @@ pub const RESTORE_MANAGER: &str = "creto-plugin";
 /// The manager under which the plugin of 0.3 and earlier created a CretoCluster.
 const UNNAMED_MANAGER: &str = "unknown";
 
-/// Whether `entry` owns something at this JSON pointer into its `fieldsV1`.
+/// Returns true if `entry` owns something at this JSON pointer into its `fieldsV1`.
 #[must_use]
 pub fn owns(entry: &ManagedFieldsEntry, pointer: &str) -> bool {
     entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(pointer).is_some())
 }
 
-/// Whether a restore created the resource, and still owns its spec.
+/// Returns true if a restore created the resource, and still owns its spec.
 #[must_use]
 pub fn is_restorer(entry: &ManagedFieldsEntry) -> bool {
     matches!(entry.manager.as_deref(), Some(RESTORE_MANAGER | UNNAMED_MANAGER))
@@ -29,7 +30,8 @@ fn is_apply(entry: &ManagedFieldsEntry) -> bool {
     entry.operation.as_deref() == Some("Apply")
 }
 
-/// The manager of the user's manifest: the one with most of the spec, preferring server-side apply.
+/// Returns the manager of the user's manifest: the one that owns most of the spec, preferring
+/// server-side apply.
 #[must_use]
 pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFieldsEntry> {
     let size = |entry: &ManagedFieldsEntry| {
@@ -44,12 +46,13 @@ pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFields
     candidates.max_by_key(|entry| (is_apply(entry), size(entry)))
 }
 
-/// Why the manifest of `cluster` does not control its spec, with the fix.
+/// Explains why the manifest of `cluster` does not control its spec, with the fix.
 #[must_use]
 pub fn fault(cluster: &CretoCluster) -> Option<String> {
     let entries = cluster.metadata.managed_fields.as_deref()?;
     // Client-side apply and Helm 3 replace lists whoever owns them.
     manifest_manager(entries).filter(|entry| is_apply(entry))?;
+
     if entries.iter().any(is_restorer) {
         return Some(format!(
             "a restore still owns the spec, so a client or field that you remove from the manifest \
@@ -57,6 +60,7 @@ pub fn fault(cluster: &CretoCluster) -> Option<String> {
             cluster.metadata.name.as_deref()?
         ));
     }
+
     let clients = cluster.spec.api.as_ref()?.clients.iter().flatten();
     let is_unowned = |name: &&str| {
         let pointer = format!("/f:spec/f:api/f:clients/k:{}", json!({ "name": name }));
@@ -76,20 +80,23 @@ pub fn fault(cluster: &CretoCluster) -> Option<String> {
 /// Removes the field at `path`, and returns it with its parents.
 fn take(fields: &mut Value, path: &[&str]) -> Option<Value> {
     let (name, rest) = path.split_first()?;
-    let (fields, key) = (fields.as_object_mut()?, format!("f:{name}"));
-    let taken =
+    let fields = fields.as_object_mut()?;
+    let key = format!("f:{name}");
+
+    let removed =
         if rest.is_empty() { fields.remove(&key) } else { take(fields.get_mut(&key)?, rest) }?;
     if fields.get(&key) == Some(&json!({})) {
         // An empty set would claim the parent itself.
         fields.remove(&key);
     }
-    Some(json!({ key: taken }))
+    Some(json!({ key: removed }))
 }
 
-fn unite(into: &mut Value, fields: &Value) {
+/// Adds the field set `fields` to `into`.
+fn merge(into: &mut Value, fields: &Value) {
     let (Some(into), Some(fields)) = (into.as_object_mut(), fields.as_object()) else { return };
     for (key, value) in fields {
-        unite(into.entry(key.as_str()).or_insert_with(|| Map::new().into()), value);
+        merge(into.entry(key.as_str()).or_insert_with(|| Map::new().into()), value);
     }
 }
 
@@ -106,8 +113,10 @@ fn drop_defaults(inherited: &mut Value, manifest: &Value) {
     }
 }
 
-/// `entries` after those that `is_released` selects have given their part of the spec to `heir`, or
-/// to nobody. They keep the requests that no manifest has, which an heir's next apply would remove.
+/// Returns `entries` after those that `is_released` selects have given up their part of the spec.
+///
+/// It goes to the manager `heir`, or to nobody. The released entries keep one-time requests such as
+/// `spec.bootstrap`: no manifest has those, so the heir's next apply would remove them.
 #[must_use]
 pub fn release(
     entries: &[ManagedFieldsEntry],
@@ -120,33 +129,39 @@ pub fn release(
         &["metadata", "annotations", recovery_file::ANNOTATION],
         &["metadata", "annotations", PROTOCOL_VERSION],
     ];
-    let (mut result, mut inherited, mut time) = (Vec::new(), json!({}), None);
+
+    let mut result = Vec::new();
+    let mut inherited = json!({});
+    let mut time = None;
     for entry in entries {
         let Some(FieldsV1(mut fields)) = entry.fields_v1.clone().filter(|_| is_released(entry))
         else {
             result.push(entry.clone());
             continue;
         };
+
         let mut kept = json!({});
         for request in requests.iter().filter_map(|path| take(&mut fields, path)) {
-            unite(&mut kept, &request);
+            merge(&mut kept, &request);
         }
-        unite(&mut inherited, &take(&mut fields, &["spec"]).unwrap_or_default());
+        merge(&mut inherited, &take(&mut fields, &["spec"]).unwrap_or_default());
         time.clone_from(&entry.time);
         if kept != json!({}) {
             result.push(ManagedFieldsEntry { fields_v1: Some(FieldsV1(kept)), ..entry.clone() });
         }
     }
+
     if let Some(heir) = heir.filter(|_| inherited != json!({})) {
         if let Some(FieldsV1(manifest)) = &heir.fields_v1 {
             drop_defaults(&mut inherited, manifest);
         }
+
         let is_heir = |entry: &&mut ManagedFieldsEntry| {
             (&entry.manager, &entry.operation) == (&heir.manager, &heir.operation)
                 && entry.subresource.is_none()
         };
         match result.iter_mut().find(is_heir).and_then(|entry| entry.fields_v1.as_mut()) {
-            Some(own) => unite(&mut own.0, &inherited),
+            Some(own) => merge(&mut own.0, &inherited),
             None => {
                 let fields_v1 = Some(FieldsV1(inherited));
                 result.push(ManagedFieldsEntry { fields_v1, time, ..heir.clone() });

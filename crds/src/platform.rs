@@ -1,4 +1,5 @@
-//! `spec.inheritedMetadata` and `spec.placement`: the conventions of the platform.
+//! The schemas of `spec.inheritedMetadata` and `spec.placement`: the labels and annotations that
+//! the operator copies to every object, and where pods other than the validators are scheduled.
 
 use crate::rules;
 use k8s_openapi::api::core::v1::Toleration;
@@ -26,13 +27,13 @@ pub struct InheritedMetadata {
 }
 
 impl InheritedMetadata {
-    /// Whether there is nothing to inherit.
+    /// Returns true if there is nothing to inherit.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.labels.is_empty() && self.annotations.is_empty()
     }
 
-    /// What an object has inherited.
+    /// Returns what an object has inherited, according to its [`INHERITED_KEYS`] annotation.
     #[must_use]
     pub fn of(metadata: &ObjectMeta) -> Self {
         let keys = metadata.annotations.as_ref().and_then(|all| all.get(INHERITED_KEYS));
@@ -47,7 +48,7 @@ impl InheritedMetadata {
         }
     }
 
-    /// These without the keys that an object has of its own.
+    /// Returns a copy without the keys that an object has of its own.
     #[must_use]
     pub fn except(
         &self,
@@ -60,13 +61,14 @@ impl InheritedMetadata {
         rest
     }
 
+    /// Returns the value of [`INHERITED_KEYS`]: label keys, a semicolon, and annotation keys.
     fn keys(&self) -> Option<String> {
         let keys = [&self.labels, &self.annotations]
             .map(|map| Vec::from_iter(map.keys().cloned()).join(","));
         (!self.is_empty()).then(|| keys.join(";"))
     }
 
-    /// Adds them to a new object.
+    /// Adds the labels and annotations to a new object.
     pub fn add_to(&self, metadata: &mut ObjectMeta) {
         let Some(keys) = self.keys() else { return };
         metadata.labels.get_or_insert_default().extend(self.labels.clone());
@@ -75,13 +77,14 @@ impl InheritedMetadata {
         annotations.insert(INHERITED_KEYS.into(), keys);
     }
 
-    /// The merge patch that brings the metadata of an existing object up to date, unless it is.
+    /// Returns the merge patch for an existing object's metadata, or `None` if that is up to date.
     #[must_use]
     pub fn patch(&self, live: &ObjectMeta) -> Option<Value> {
         let old = Self::of(live);
         let changes = |old: &BTreeMap<String, String>, new: &BTreeMap<String, String>| {
             Value::from_iter(old.keys().chain(new.keys()).map(|key| (key, json!(new.get(key)))))
         };
+
         let mut annotations = changes(&old.annotations, &self.annotations);
         annotations[INHERITED_KEYS] = json!(self.keys());
         let labels = changes(&old.labels, &self.labels);
@@ -128,7 +131,7 @@ pub struct Placement {
     pub priority_class_name: Option<String>,
 }
 
-/// One more schema of an affinity would exceed the size limit of the CRD.
+/// Returns a schema for any object. One more full affinity would exceed the CRD's size limit.
 pub(crate) fn any_object(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

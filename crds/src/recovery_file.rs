@@ -1,4 +1,6 @@
-//! What a recovery file has to hold. The plugin saves it, and the operator tells when it changes.
+//! Defines the content of a recovery file: what a user keeps outside of Kubernetes to restore a
+//! cluster from its bucket. The plugin saves the file, and the operator compares digests to report
+//! when it is outdated.
 //!
 //! A file is current while it opens the bucket: it needs the address, the credentials and the keys.
 //! The bucket has the [other settings](crate::stored_settings).
@@ -20,7 +22,7 @@ pub const BACKUP_KEY: &str = "CRETO_BACKUP_KEY";
 /// The key of `encryptionSecret` with a generated backup key that waits for a recovery file.
 pub const NEXT_BACKUP_KEY: &str = "CRETO_BACKUP_NEXT_KEY";
 
-/// The part of the [`Digests`] that covers the bucket's address and the way to it.
+/// The part of the [`Digests`] that covers the bucket's address and credentials.
 pub const DESTINATION: &str = "spec.backup.destination";
 
 /// A digest for [`DESTINATION`], and one for each `Secret NAME` and `ConfigMap NAME`.
@@ -60,30 +62,30 @@ impl References {
     #[must_use]
     pub fn of(cluster: &str, spec: &CretoClusterSpec) -> Self {
         let mut spec = lasting(spec).effective(cluster);
-        let mut found = Self::of_bucket(cluster, &spec);
+        let mut references = Self::of_bucket(cluster, &spec);
         if let Some(api) = &mut spec.api {
             api.tokens = None;
             api.clients = None;
-            found.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
+            references.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
         }
-        found.collect("", &json!(spec));
-        found
+        references.collect("", &json!(spec));
+        references
     }
 
     /// Returns the objects that open the bucket and its settings. They are never stored there.
     #[must_use]
     pub fn of_bucket(cluster: &str, spec: &CretoClusterSpec) -> Self {
-        let mut found = Self::default();
+        let mut references = Self::default();
         let Some(backup) = &spec.backup else {
-            return found;
+            return references;
         };
 
-        found.collect("", &bucket_access(backup));
-        found.secrets.insert(seed_secret(cluster));
+        references.collect("", &bucket_access(backup));
+        references.secrets.insert(seed_secret(cluster));
         if backup.destination.encryption_secret.is_some() {
-            found.secrets.insert(Backup::key_ring(cluster));
+            references.secrets.insert(Backup::key_ring(cluster));
         }
-        found
+        references
     }
 
     /// Returns the objects that the bucket keeps.
@@ -97,17 +99,18 @@ impl References {
         }
     }
 
-    /// Follows the naming conventions of the spec, so that new fields are covered.
+    /// Adds the Secrets and ConfigMaps that `value` names. They are recognized by the suffix of the
+    /// field name, so that new fields are covered.
     fn collect(&mut self, field: &str, value: &Value) {
         let name = value.as_str().or_else(|| value["name"].as_str()).map(str::to_owned);
-        let is = |suffixes: &[&str]| suffixes.iter().any(|suffix| field.ends_with(suffix));
+        let ends_in = |suffixes: &[&str]| suffixes.iter().any(|suffix| field.ends_with(suffix));
         match value {
-            _ if is(&["labels", "Labels", "annotations", "nodeSelector"]) => {}
+            _ if ends_in(&["labels", "Labels", "annotations", "nodeSelector"]) => {}
             Value::Array(items) => items.iter().for_each(|item| self.collect(field, item)),
-            _ if is(&["Secret", "Secrets", "secretName", "SecretRef", "secretKeyRef"]) => {
+            _ if ends_in(&["Secret", "Secrets", "secretName", "SecretRef", "secretKeyRef"]) => {
                 self.secrets.extend(name)
             }
-            _ if is(&["ConfigMap", "configMapKeyRef"]) => self.config_maps.extend(name),
+            _ if ends_in(&["ConfigMap", "configMapKeyRef"]) => self.config_maps.extend(name),
             Value::Object(fields) => {
                 fields.iter().for_each(|(field, value)| self.collect(field, value))
             }

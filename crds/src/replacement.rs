@@ -1,4 +1,5 @@
-//! The annotation with which `kubectl creto restore --lost-quorum` replaces a chain in place.
+//! The annotation with which `kubectl creto restore --lost-quorum` replaces a chain that has lost
+//! its quorum by a restored one, in the same CretoCluster.
 //!
 //! It is an annotation because a GitOps sync reverts the spec. It names the chain, so it has no
 //! effect on the chain that follows. The operator deletes nothing because of it.
@@ -8,7 +9,8 @@ use std::fmt;
 
 /// The annotation of the CretoCluster. Its value is `CHAIN`, and later `CHAIN:SEQUENCE`.
 pub const ANNOTATION: &str = "cretoai.io/replace-chain";
-/// The reason of the conditions Ready and Progressing while the operator fences the chain.
+/// The reason of the conditions Ready and Progressing while the operator fences the chain
+/// (cuts it off from its clients).
 pub const FENCED: &str = "ReplacingChain";
 
 /// How far the replacement of a chain has come.
@@ -35,8 +37,10 @@ impl Replacement {
     }
 }
 
-/// Whether a quorum of the validators responds to the operator with its keys, so that the chain can
-/// go on. They need not reach each other, because the fence may be what keeps them apart.
+/// Returns true if a quorum of the validators responds to the operator with its keys, so that the
+/// chain can go on.
+///
+/// They need not reach each other, because the fence may be what keeps them apart.
 #[must_use]
 pub fn has_quorum_of_keys(status: &CretoClusterStatus) -> bool {
     let responding = status.members.iter().filter(|member| {

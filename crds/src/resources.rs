@@ -1,4 +1,5 @@
-//! CPU and memory of the pods.
+//! The schemas of `spec.resources` and `spec.api.resources`: CPU and memory of the nodes and of the
+//! gateway, with their default requests.
 
 use crate::rules;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -56,7 +57,8 @@ fn node_requests() -> BTreeMap<String, Quantity> {
     requests("100m", "256Mi")
 }
 
-/// For `resources` with limits alone. A request above its limit would make the pod invalid.
+/// Returns the default requests for `resources` that has only limits. They are small, because a
+/// request above its limit would make the pod invalid.
 fn gateway_requests() -> BTreeMap<String, Quantity> {
     requests("50m", "64Mi")
 }

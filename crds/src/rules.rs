@@ -2,7 +2,7 @@
 
 use kube::core::Rule;
 
-/// A rule that also accepts an unchanged value, so that a stored object stays writable.
+/// Returns a rule that also accepts an unchanged value, so that a stored object stays writable.
 ///
 /// The API server's own ratcheting is not enough: older versions do not apply it to the status
 /// subresource, so the operator could no longer write the status of such an object.
@@ -12,7 +12,7 @@ pub(crate) fn ratcheted(rule: &str, message: &str) -> Rule {
         .message(message)
 }
 
-/// The regular expression for schedules: five cron fields, a macro, or `@every` with a duration.
+/// Returns the pattern of schedules: five cron fields, a macro, or `@every` with a duration.
 fn schedule_pattern() -> String {
     let values = [
         "0*[0-5]?[0-9]",
@@ -40,13 +40,13 @@ fn schedule_message(field: &str) -> String {
     )
 }
 
-/// The rule for a schedule in `field`.
+/// Returns the rule for a schedule in `field`.
 pub(crate) fn schedule(field: &str) -> Rule {
     ratcheted(&format!("self.matches('{}')", schedule_pattern()), &schedule_message(field))
 }
 
-/// Like [`schedule`], but also accepts what key rotation accepted before 0.2.0: `L`, `W` or `#` in
-/// the day fields, and a trailing `UTC`.
+/// Returns the rule for the schedule of key rotation. Beyond [`schedule`], it accepts what stored
+/// specs from before 0.2.0 may have: `L`, `W` or `#` in the day fields, and a trailing `UTC`.
 pub(crate) fn rotation_schedule() -> Rule {
     let rule = format!(
         "self.matches('{}') || self.matches('^ *([^ =]+ +){{5}}UTC *$') || \
@@ -57,7 +57,7 @@ pub(crate) fn rotation_schedule() -> Rule {
     ratcheted(&rule, &schedule_message("spec.keys.rotation.schedule"))
 }
 
-/// The rule for the start of a maintenance window. An interval has no fixed start.
+/// Returns the rule for the start of a maintenance window. An interval has no fixed start.
 pub(crate) fn window_schedule() -> Rule {
     Rule::new(format!("self.matches('{}') && !self.contains('@every')", schedule_pattern()))
         .message(
@@ -66,7 +66,8 @@ pub(crate) fn window_schedule() -> Rule {
         )
 }
 
-/// The rule for the requests or limits in `field`: `512m` is half a byte, and `512` is 512 bytes.
+/// Returns the rule that rejects less than 1M of memory in the requests or limits in `field`.
+/// That is a mistaken unit: `512m` is half a byte, and `512` is 512 bytes.
 pub(crate) fn memory(field: &str) -> Rule {
     ratcheted(
         // Unlike `self.memory`, an index has a size that the API server's cost estimate knows.
@@ -78,7 +79,7 @@ pub(crate) fn memory(field: &str) -> Rule {
     )
 }
 
-/// The rule for further labels in `field`.
+/// Returns the rule for further labels in `field`.
 pub(crate) fn labels(field: &str) -> Rule {
     Rule::new(
         "self.all(key, !key.startsWith('cretoai.io/') && !(key in ['app.kubernetes.io/name', \
@@ -94,7 +95,7 @@ pub(crate) fn labels(field: &str) -> Rule {
     )
 }
 
-/// The rule for further annotations in `field`.
+/// Returns the rule for further annotations in `field`.
 pub(crate) fn annotations(field: &str) -> Rule {
     let message = format!("{field} must not have cretoai.io/*; use a prefix of your own");
     Rule::new("self.all(key, !key.startsWith('cretoai.io/'))").message(message.as_str())

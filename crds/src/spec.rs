@@ -1,4 +1,8 @@
-//! `CretoCluster.spec`: the state that a user asks for.
+//! The schema of `CretoCluster.spec`: the desired state of one chain.
+//!
+//! A chain is a ledger that its validators (voting nodes, one pod each) replicate. Its genesis is
+//! the founding document, which the admin key signs. Doc comments on the schema types are the CRD's
+//! descriptions, so run `make crds` after changing one.
 
 use crate::{
     admin::{Admin, AdminSigner},
@@ -282,42 +286,44 @@ pub struct MaintenanceWindow {
 }
 
 impl CretoClusterSpec {
-    /// The part of the spec about other owners, if the chain has several.
+    /// Returns the part of the spec about other owners, if the chain has several.
     #[must_use]
     pub fn owners(&self) -> Option<&Members> {
         self.members.as_ref().filter(|members| members.chain.is_some())
     }
 
-    /// Whether the nodes have a retention limit.
+    /// Returns true if the nodes have a retention limit.
     #[must_use]
     pub fn limits_records(&self) -> bool {
         let records = self.storage.records.as_ref();
         records.is_some_and(|kept| kept.max_age_hours.or(kept.max_size_mb).is_some())
     }
 
-    /// The topics of `api.intake`.
+    /// Returns the topics of `api.intake`.
     pub fn intake_topics(&self) -> impl Iterator<Item = &IntakeTopic> {
         self.api.iter().flat_map(|api| &api.intake).flat_map(|intake| &intake.topics)
     }
 
-    /// The names of the topics that store only digests.
+    /// Returns the names of the topics that store only digests.
     #[must_use]
     pub fn digest_topics(&self) -> Vec<String> {
         let topics = self.intake_topics().filter(|topic| topic.digest_only == Some(true));
         topics.map(|topic| topic.name.clone()).collect()
     }
 
-    /// Whether a history reader of this effective spec serves the records in `source`, which a
-    /// short restore leaves there.
+    /// Returns true if a history reader of this effective spec serves the records in `source`,
+    /// which a restore of only the newest records leaves there.
     #[must_use]
     pub fn reads_history_from(&self, source: &Destination) -> bool {
-        let backup =
-            self.backup.as_ref().filter(|it| it.destination.location() == source.location());
+        let backup = self
+            .backup
+            .as_ref()
+            .filter(|backup| backup.destination.location() == source.location());
         let continuous = backup.and_then(|backup| backup.continuous.as_ref());
         self.api.is_some() && continuous.is_some_and(|continuous| continuous.history.is_some())
     }
 
-    /// The validators on machines outside of Kubernetes.
+    /// Returns the validators on machines outside of Kubernetes.
     #[must_use]
     pub fn external(&self) -> &[ExternalMember] {
         self.members.as_ref().and_then(|members| members.external.as_deref()).unwrap_or_default()
@@ -385,14 +391,14 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Whether the spec names the holder of the present admin key, which another one replaces.
+    /// Returns true if the spec names the holder of the present admin key, in order to replace it.
     #[must_use]
     pub fn replaces_admin(&self) -> bool {
         let replaces = |admin: &Admin| admin.replaces.is_some() || admin.replaces_signer.is_some();
         self.admin.as_ref().is_some_and(replaces)
     }
 
-    /// The endpoint that signs with the admin key, if there is one.
+    /// Returns the endpoint that signs with the admin key, if there is one.
     #[must_use]
     pub fn signer(&self) -> Option<&AdminSigner> {
         self.admin.as_ref()?.signer.as_ref()
@@ -420,10 +426,10 @@ pub struct Rotation {
 }
 
 impl Rotation {
-    /// Whether `requestedAt` concerns the validator of this pod.
+    /// Returns true if `requestedAt` applies to the validator of this pod.
     #[must_use]
     pub fn concerns(&self, pod: &str) -> bool {
-        self.pods.is_empty() || self.pods.iter().any(|one| one == pod)
+        self.pods.is_empty() || self.pods.iter().any(|name| name == pod)
     }
 }
 
@@ -440,7 +446,7 @@ pub enum ImagePullPolicy {
 }
 
 impl ImagePullPolicy {
-    /// The word that Kubernetes uses.
+    /// Returns the value as Kubernetes spells it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -730,7 +736,7 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    /// The word that `node.toml` uses.
+    /// Returns the value as `node.toml` spells it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,8 +1,11 @@
-//! `CretoCluster.status`: the observed state.
+//! The schema of `CretoCluster.status`: the observed state, which the operator writes.
 //!
-//! The rule: a fact about the chain stands here only if `w` nodes agreed on it (f+1 at n = 3f+1),
-//! so no single node is believed. With fewer reports the last agreed facts stay, and `agreedAt`
-//! says how old they are.
+//! Invariant: a fact about the chain appears here only if enough nodes reported it alike (f+1 of
+//! n = 3f+1, where f may be faulty), so no single node is trusted. With fewer reports the last
+//! agreed facts stay, and `agreedAt` says how old they are.
+//!
+//! An epoch is a period with one set of validators, a view is a period with one leader, and a
+//! sequence is a record's position in the ledger.
 
 use crate::backup::{LastBackup, Restored};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

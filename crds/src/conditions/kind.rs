@@ -1,6 +1,8 @@
-//! The types of conditions. Each needs a row in [`super::RULES`].
+//! The `type` of each condition in a CretoCluster's status. Each needs a row in [`super::RULES`].
+//!
+//! A comment says what the status True means, unless it names another status.
 
-/// The chain takes payloads.
+/// The chain accepts payloads.
 pub const READY: &str = "Ready";
 /// Enough validators take part for decisions.
 pub const QUORUM: &str = "QuorumAvailable";
@@ -12,19 +14,19 @@ pub const DEGRADED: &str = "Degraded";
 pub const KEYS: &str = "KeysValid";
 /// The chain holds proof that a validator broke the protocol.
 pub const BYZANTINE: &str = "ByzantineSuspected";
-/// The operator is at work: kstatus (`kubectl wait`, Argo CD, Flux) waits while it is True.
+/// The operator is reconciling: kstatus (`kubectl wait`, Argo CD, Flux) waits while it is True.
 pub const RECONCILING: &str = "Reconciling";
 /// The operator cannot go on by itself: kstatus calls it failed.
 pub const STALLED: &str = "Stalled";
 /// The members run on so many hosts and zones that the loss of one leaves a quorum.
 pub const FAILURE_DOMAINS: &str = "FailureDomains";
-/// Prometheus is told of the nodes as `spec.monitoring` asks.
+/// The Prometheus objects that `spec.monitoring` requests exist.
 pub const MONITORED: &str = "Monitored";
-/// Gateways of the platform lead clients to the Service as `spec.api.service.route` asks.
+/// Gateways of the platform route clients to the Service as `spec.api.service.route` requests.
 pub const ROUTED: &str = "Routed";
 /// Disks, clocks and the network between the pods were good enough before the chain began.
 pub const PREFLIGHT: &str = "PreflightPassed";
-/// `spec.paused`.
+/// Reconciliation is paused by `spec.paused`.
 pub const PAUSED: &str = "Paused";
 /// The newest backup was verified, and in time.
 pub const BACKUP: &str = "BackupHealthy";
@@ -58,7 +60,7 @@ pub const HOSTS: &str = "HostsAvailable";
 pub const EARLIER_LEDGER: &str = "EarlierLedger";
 /// False while a client uses a token that is being replaced.
 pub const TOKENS: &str = "TokensCurrent";
-/// True while a restored chain has taken the place of this cluster's.
+/// True while a restored chain has replaced this cluster's.
 pub const SUPERSEDED: &str = "Superseded";
 /// False while the gateway ignores a part of `spec.api.queries`.
 pub const QUERIES: &str = "QueriesValid";

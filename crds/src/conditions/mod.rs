@@ -28,7 +28,7 @@ pub enum Severity {
     Degraded,
     /// Something will break unless a person acts. Sets `ConfigWarning`.
     Warning,
-    /// It is expected to pass without help.
+    /// The problem is expected to clear without help.
     Progress,
     /// A person has something to do, but it is not urgent.
     Notice,
@@ -41,9 +41,9 @@ pub enum Severity {
 pub struct Rule {
     /// The condition's type.
     pub kind: &'static str,
-    /// When it is True, in Markdown.
+    /// Describes when the condition is True, in Markdown.
     pub meaning: &'static str,
-    /// Its healthy status. Any other one, including Unknown, is a problem.
+    /// The healthy status. Any other one, including Unknown, is a problem.
     pub healthy: &'static str,
     /// The severity of a problem.
     pub severity: Severity,
@@ -57,19 +57,20 @@ pub struct Rule {
     pub advice: &'static str,
 }
 
-/// The rule for a condition type.
+/// Returns the rule for a condition type.
 #[must_use]
 pub fn rule(kind: &str) -> Option<&'static Rule> {
     RULES.iter().find(|rule| rule.kind == kind)
 }
 
 impl Rule {
+    /// Returns the severity that `exceptions` gives the condition's reason, if it is listed.
     fn exception(&self, condition: &Condition) -> Option<Option<Severity>> {
-        let found = self.exceptions.iter().find(|(reason, _)| *reason == condition.reason);
-        found.map(|(_, severity)| *severity)
+        let exception = self.exceptions.iter().find(|(reason, _)| *reason == condition.reason);
+        exception.map(|(_, severity)| *severity)
     }
 
-    /// Whether the time that `condition` spends in this state counts towards the deadline.
+    /// Returns true if the time that `condition` spends in this state counts towards the deadline.
     #[must_use]
     pub fn is_timed(&self, condition: &Condition) -> bool {
         let is_excused = self
@@ -78,19 +79,17 @@ impl Rule {
         self.deadline_minutes > 0 && condition.status != self.healthy && !is_excused
     }
 
-    /// The severity of `condition` at `now`, unless it is healthy.
+    /// Returns the severity of `condition` at `now`, unless it is healthy.
     #[must_use]
     pub fn assess(&self, condition: &Condition, now: Timestamp) -> Option<Severity> {
         if condition.status == self.healthy {
             return None;
         }
+
         let minutes = now.duration_since(condition.last_transition_time.0).as_mins().max(0);
-        let is_due = minutes >= self.deadline_minutes;
-        self.exception(condition).unwrap_or(Some(if is_due {
-            self.severity
-        } else {
-            Severity::Progress
-        }))
+        let is_overdue = minutes >= self.deadline_minutes;
+        let severity = if is_overdue { self.severity } else { Severity::Progress };
+        self.exception(condition).unwrap_or(Some(severity))
     }
 }
 
@@ -99,13 +98,13 @@ impl Rule {
 pub struct Problem<'a> {
     /// The condition.
     pub condition: &'a Condition,
-    /// Its rule.
+    /// The rule for the condition's type.
     pub rule: &'static Rule,
-    /// Its severity now.
+    /// The severity at the time of the assessment.
     pub severity: Severity,
 }
 
-/// The problems among `conditions`: the most serious first, and otherwise in the order of
+/// Returns the problems among `conditions`: the most serious first, and otherwise in the order of
 /// [`RULES`].
 #[must_use]
 pub fn problems(conditions: &[Condition], now: Timestamp) -> Vec<Problem<'_>> {
@@ -113,21 +112,23 @@ pub fn problems(conditions: &[Condition], now: Timestamp) -> Vec<Problem<'_>> {
         let condition = conditions.iter().find(|condition| condition.type_ == rule.kind)?;
         Some(Problem { condition, rule, severity: rule.assess(condition, now)? })
     };
+
     let mut problems: Vec<Problem<'_>> = RULES.iter().filter_map(problem).collect();
     problems.sort_by_key(|problem| problem.severity);
     problems
 }
 
-/// The command that makes Kubernetes give up the pods of a Node.
+/// Returns the command that makes Kubernetes give up the pods of a Node.
 #[must_use]
 pub fn out_of_service_command(node: &str) -> String {
     format!("kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
 }
 
-/// The Nodes that do not respond, while the condition `HostsAvailable` is False.
+/// Returns the Nodes that do not respond, while the condition `HostsAvailable` is False.
 #[must_use]
 pub fn lost_nodes(status: &CretoClusterStatus) -> Vec<&str> {
-    let is_lost = |found: &&Condition| found.type_ == kind::HOSTS && found.status == "False";
+    let is_lost =
+        |condition: &&Condition| condition.type_ == kind::HOSTS && condition.status == "False";
     match status.conditions.iter().find(is_lost) {
         Some(_) => status.lost_nodes.iter().map(String::as_str).collect(),
         None => Vec::new(),

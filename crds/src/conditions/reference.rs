@@ -1,4 +1,4 @@
-//! Renders `docs/reference/conditions.md`.
+//! Renders `docs/reference/conditions.md` from the table of conditions, for `crdgen`.
 
 use super::{RULES, Rule};
 
@@ -44,7 +44,7 @@ fn row(rule: &Rule) -> String {
     )
 }
 
-/// The page, with the conditions in alphabetical order.
+/// Returns the page, with the conditions in alphabetical order.
 pub(crate) fn reference() -> String {
     let mut rows: Vec<String> = RULES.iter().map(row).collect();
     rows.sort();

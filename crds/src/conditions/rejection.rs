@@ -17,8 +17,10 @@ pub enum RejectionReason {
 }
 
 impl RejectionReason {
-    /// Classifies the API server's own words. It gives a quota, RBAC and an admission policy the
-    /// same status code, and a controller passes on nothing but the text.
+    /// Classifies a rejection by the API server's message.
+    ///
+    /// A quota, RBAC and an admission policy all give the same status code, and a controller
+    /// passes on nothing but the text.
     #[must_use]
     pub fn classify(response: &str) -> Self {
         if response.contains("exceeded quota") {
@@ -32,7 +34,7 @@ impl RejectionReason {
         }
     }
 
-    /// The reason as the condition has it.
+    /// Returns the reason as the condition has it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -54,14 +56,19 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    /// The rejection that the conditions of a CretoCluster or a CretoBackup report.
+    /// Returns the rejection that the conditions of a CretoCluster or a CretoBackup report.
     #[must_use]
     pub fn reported(conditions: &[Condition]) -> Option<Self> {
         use RejectionReason::{Forbidden, MetadataRejected, QuotaExceeded, SpecRejected};
-        let found = conditions.iter().find(|it| it.type_ == ADMITTED && it.status == "False")?;
+
+        let condition = conditions
+            .iter()
+            .find(|condition| condition.type_ == ADMITTED && condition.status == "False")?;
+
         let mut reasons = [QuotaExceeded, Forbidden, MetadataRejected].into_iter();
-        // A later operator may know more reasons. All of them mean at least this one.
-        let reason = reasons.find(|it| it.as_str() == found.reason).unwrap_or(SpecRejected);
-        Some(Self { reason, message: found.message.clone() })
+        // A newer operator may know more reasons. All of them mean at least this one.
+        let reason =
+            reasons.find(|known| known.as_str() == condition.reason).unwrap_or(SpecRejected);
+        Some(Self { reason, message: condition.message.clone() })
     }
 }

@@ -1,4 +1,7 @@
-//! One row for each condition type.
+//! The table of conditions: for each type its healthy status, its severity and the next step.
+//!
+//! The operator and the plugin evaluate a status by it, and its strings are published in
+//! `docs/reference/conditions.md`.
 
 use super::{
     Rule,

@@ -1,4 +1,5 @@
-//! `spec.api.clients`: callers whose tokens the operator issues.
+//! The schema of `spec.api.clients`: callers of the gateway, for each of which the operator issues
+//! a token in a Secret.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -61,7 +62,7 @@ pub struct ApiClient {
 }
 
 impl ApiClient {
-    /// The Secret with the token of the client `name`.
+    /// Returns the name of the Secret with the token of the client `name`.
     #[must_use]
     pub fn secret_name(cluster: &str, name: &str) -> String {
         format!("{cluster}-client-{name}")

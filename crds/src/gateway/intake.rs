@@ -1,4 +1,5 @@
-//! `spec.api.intake`: the rules of topics that log shippers write to.
+//! The schema of `spec.api.intake`. The intake is the gateway's endpoint for log shippers, and
+//! these are its rules for each topic (a named stream of entries) and each sender.
 
 use crate::gateway::EnvKey;
 use kube::KubeSchema;
@@ -92,7 +93,7 @@ pub struct IntakeSender {
 }
 
 impl IntakeTopic {
-    /// The names and pointers of the fields that have a rule.
+    /// Returns the names and pointers of the fields that have a rule.
     pub fn fields(&self) -> impl Iterator<Item = (&'static str, &str)> {
         [
             ("actor", &self.actor),

@@ -1,4 +1,6 @@
-//! `spec.api`: the gateway, through which clients reach the chain.
+//! The schema of `spec.api`: the gateway, the pods through which clients reach the chain.
+//!
+//! Most absent fields get their defaults from [`crate::safeguards::resolve`], not from the schema.
 
 pub(crate) mod client;
 pub(crate) mod intake;
@@ -123,13 +125,13 @@ impl Default for Gateway {
 }
 
 impl Gateway {
-    /// Whether callers without a token are admitted.
+    /// Returns true if callers without a token are admitted.
     #[must_use]
     pub fn admits_anonymous(&self) -> bool {
         self.anonymous == Some(true)
     }
 
-    /// Whether callers can have credentials.
+    /// Returns true if callers can have credentials.
     #[must_use]
     pub const fn authenticates(&self) -> bool {
         self.tokens.is_some() || self.clients.is_some()
@@ -299,7 +301,7 @@ pub struct Route {
     pub request_timeout: Option<String>,
 }
 
-/// Whether all are DNS names. The first label may be a wildcard.
+/// The CEL rule that all items are DNS names. The first label may be a wildcard.
 const HOSTNAMES: &str = "self.all(name, name.matches('^([*][.])?\
     [a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'))";
 
@@ -333,7 +335,7 @@ pub enum ServiceType {
 }
 
 impl ServiceType {
-    /// The word that Kubernetes uses.
+    /// Returns the value as Kubernetes spells it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -377,13 +379,13 @@ pub struct GatewayTls {
 }
 
 impl GatewayTls {
-    /// The Secret with the certificate.
+    /// Returns the name of the Secret with the certificate.
     #[must_use]
     pub fn secret(&self, cluster: &str) -> String {
         self.secret_name.clone().unwrap_or_else(|| format!("{cluster}-api-tls"))
     }
 
-    /// The Secret with the CA, if the certificate is generated.
+    /// Returns the name of the Secret with the CA, if the certificate is generated.
     #[must_use]
     pub fn ca_secret(&self, cluster: &str) -> Option<String> {
         self.secret_name.is_none().then(|| format!("{cluster}-api-ca"))

@@ -1,4 +1,8 @@
-//! Turns the spec that a user wrote into the one that is in effect.
+//! Turns the spec that a user wrote into the one that is in effect. The operator and the plugin
+//! call [`resolve`] before they act on a spec.
+//!
+//! Safeguards are the protections that the status records as in force. The fence makes a gateway
+//! refuse writes once a restored chain continues this one.
 
 use super::{
     BackupEncryption, Omission, Safeguards, backup_key::name_generated_key, omissions, upgrade,

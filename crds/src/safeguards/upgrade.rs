@@ -1,4 +1,7 @@
-//! Reads what 0.9 and earlier releases stored, when an absent field still meant "off".
+//! Interprets specs that 0.9 and earlier releases stored, when an absent field still meant "off".
+//!
+//! Where today's default would harm a running ledger, the setting is [`Undecided`]: it stays off
+//! until the spec states it.
 
 use super::{BackupEncryption, Safeguards, Undecided, backup_key::name_generated_key};
 use crate::{
@@ -137,8 +140,8 @@ pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) ->
     }
 
     let mut conditions = status.conditions.iter();
-    let has_current_file =
-        conditions.any(|found| found.type_ == kind::RECOVERY_FILE && found.status == "True");
+    let has_current_file = conditions
+        .any(|condition| condition.type_ == kind::RECOVERY_FILE && condition.status == "True");
     let encryption =
         if is_encrypted { BackupEncryption::Encrypted } else { BackupEncryption::Unencrypted };
     Safeguards {

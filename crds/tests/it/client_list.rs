@@ -1,4 +1,4 @@
-//! Tests of the module `client_list`.
+//! Tests that the MAC of the API client list detects a change or another seed.
 
 use cretoai_crds::client_list::ClientList;
 

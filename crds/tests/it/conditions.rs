@@ -1,4 +1,4 @@
-//! Tests of the module `conditions`.
+//! Tests that every condition type has a rule, and how the rules assess a status.
 
 use cretoai_crds::{
     CretoClusterStatus,

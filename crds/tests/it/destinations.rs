@@ -1,10 +1,10 @@
-//! The rules and the identity of backup destinations.
+//! Tests the CEL rules of backup destinations, their locations, and which one a restore reads.
 
 use cretoai_crds::{CretoBackupStatus, CretoCluster, Destination, crd};
 use kube_cel::Validator;
 use serde_json::{Value, json};
 
-fn refusal(backup: &Value, old: Option<&Value>) -> Option<String> {
+fn rejection(backup: &Value, old: Option<&Value>) -> Option<String> {
     let cluster = |backup: &Value| {
         let spec = serde_json::from_value(json!({ "replicas": 4, "backup": backup })).unwrap();
         json!(CretoCluster::new("prod", spec))
@@ -34,15 +34,15 @@ fn path_in_bucket_or_bucket_in_endpoint_is_rejected_unless_already_stored() {
         s3("chains", "https://s3.example.com:9000/chains/sub/"),
     ] {
         for old in [None, Some(&good)] {
-            let why = refusal(&bad, old).unwrap();
-            assert!(why.contains("s3.prefix"), "{bad}: {why}");
+            let message = rejection(&bad, old).unwrap();
+            assert!(message.contains("s3.prefix"), "{bad}: {message}");
         }
         let mut edited = bad.clone();
         edited["suspend"] = json!(true);
-        assert_eq!(refusal(&edited, Some(&bad)), None, "{bad}");
+        assert_eq!(rejection(&edited, Some(&bad)), None, "{bad}");
     }
     for endpoint in ["https://chains", "https://chains/", "https://example.com/storage/v1/s3"] {
-        assert_eq!(refusal(&s3("chains", endpoint), None), None, "{endpoint}");
+        assert_eq!(rejection(&s3("chains", endpoint), None), None, "{endpoint}");
     }
 }
 
@@ -58,9 +58,12 @@ fn destination_has_exactly_one_valid_store() {
         (json!({ "azure": azure("ledger.blob") }), Some("name alone")),
         (json!({ "gcs": gcs("gs://chains") }), Some("prefix")),
     ] {
-        let why = refusal(&json!({ "destination": destination }), None);
-        assert_eq!(why.is_some(), fix.is_some(), "{destination}: {why:?}");
-        assert!(why.zip(fix).is_none_or(|(why, fix)| why.contains(fix)), "{destination}");
+        let message = rejection(&json!({ "destination": destination }), None);
+        assert_eq!(message.is_some(), fix.is_some(), "{destination}: {message:?}");
+        assert!(
+            message.zip(fix).is_none_or(|(message, fix)| message.contains(fix)),
+            "{destination}"
+        );
     }
 }
 
@@ -69,7 +72,7 @@ fn env_cannot_override_the_operators_variables() {
     let mut backup = s3("chains", "https://s3.example.com");
     for (name, is_refused) in [("HTTPS_PROXY", false), ("CRETO_BACKUP_CONFIRMED", true)] {
         backup["env"] = json!([{ "name": name, "value": "x" }]);
-        assert_eq!(refusal(&backup, None).is_some(), is_refused, "{name}");
+        assert_eq!(rejection(&backup, None).is_some(), is_refused, "{name}");
     }
 }
 
@@ -79,13 +82,13 @@ fn destination(value: Value) -> Destination {
 
 #[test]
 fn place_names_store_bucket_and_prefix() {
-    for (value, place) in [
+    for (value, location) in [
         (json!({ "s3": { "bucket": "b", "prefix": "p" } }), "s3://b/p"),
         (json!({ "s3": { "bucket": "b", "endpoint": "http://s/" } }), "http://s/b"),
         (json!({ "azure": { "account": "a", "container": "c", "prefix": "p" } }), "az://a/c/p"),
         (json!({ "gcs": { "bucket": "b" } }), "gs://b"),
     ] {
-        assert_eq!(destination(value).location(), place);
+        assert_eq!(destination(value).location(), location);
     }
 }
 
@@ -95,15 +98,18 @@ fn backup_is_restored_from_its_own_location_with_its_own_key() {
         let s3 = json!({ "bucket": bucket, "credentialsSecret": credentials });
         destination(json!({ "s3": s3, "encryptionSecret": key }))
     };
-    let (own, moved) = (at("first", "old", "old"), at("second", "new", "new"));
+    let own = at("first", "old", "old");
+    let moved = at("second", "new", "new");
     let mut status = CretoBackupStatus {
         place: Some(own.location()),
         destination: Some(own.clone()),
         ..CretoBackupStatus::default()
     };
+
     assert_eq!(status.source(Some(&moved)).as_ref(), Some(&own));
     assert_eq!(status.source(None).as_ref(), Some(&own));
     assert_eq!(status.source(Some(&at("first", "new", "new"))), Some(at("first", "new", "old")));
+
     status.destination = None;
     assert_eq!(status.source(Some(&moved)), None);
     assert_eq!(status.source(Some(&own)), Some(own));

@@ -1,4 +1,4 @@
-//! Tests of the module `ownership`.
+//! Tests how a restore hands its server-side apply ownership of the spec to the user's manifest.
 
 use cretoai_crds::{
     CretoCluster,
@@ -35,12 +35,15 @@ fn restored() -> CretoCluster {
 fn manifest_inherits_the_spec_but_not_the_restore_request() {
     let mut cluster = restored();
     assert!(fault(&cluster).unwrap().contains("release-fields prod"));
+
     let entries = cluster.metadata.managed_fields.take().unwrap();
     let released = release(&entries, is_restorer, manifest_manager(&entries));
+
     let [plugin, manifest] = released.as_slice() else { panic!("{released:?}") };
     assert_eq!(*plugin, entry("unknown", "Update", &json!({ "f:bootstrap": { ".": {} } })));
     assert!(owns(manifest, FORMER) && !owns(manifest, "/f:spec/f:bootstrap"));
     assert_eq!(release(&released, is_restorer, Some(manifest)), released);
+
     cluster.metadata.managed_fields = Some(released);
     assert_eq!(fault(&cluster), None);
 }

@@ -1,4 +1,5 @@
-//! Tests of the modules `recovery_file` and `stored_settings`.
+//! Tests which changes outdate a recovery file (the keys and credentials that open the backup
+//! bucket), and how the bucket keeps the other settings.
 
 use cretoai_crds::{
     CretoCluster, CretoClusterSpec,

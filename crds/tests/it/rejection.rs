@@ -1,4 +1,4 @@
-//! Tests of the module `conditions::rejection`.
+//! Tests how the API server's rejections map to the reasons of the condition `Admitted`.
 
 use cretoai_crds::conditions::RejectionReason::{self, *};
 

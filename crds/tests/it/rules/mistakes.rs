@@ -100,7 +100,9 @@ fn bootstrap_can_be_removed_but_not_added_once_the_chain_exists() {
         cluster["status"] = json!({ "bootstrapped": true });
         cluster
     };
-    let (restored, plain) = (with(json!({ "recovery": { "backup": "b" } })), with(json!(null)));
+    let restored = with(json!({ "recovery": { "backup": "b" } }));
+    let plain = with(json!(null));
+
     assert_eq!(rejection(&plain, Some(&restored)), None);
     assert_eq!(rejection(&restored, Some(&restored)), None);
     refused(&restored, Some(&plain), &["spec.bootstrap", "remove it"]);

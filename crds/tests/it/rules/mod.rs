@@ -23,7 +23,7 @@ fn schema() -> Value {
     serde_json::from_str(&schema.replace("oldSelf.value()", "oldSelf")).unwrap()
 }
 
-/// A cluster as the API server sees it after its defaults were filled in.
+/// Returns a cluster as the API server sees it after its defaults were filled in.
 fn cluster(name: &str, spec: Value) -> Value {
     let spec: CretoClusterSpec = serde_json::from_value(spec).unwrap();
     serde_json::to_value(CretoCluster::new(name, spec)).unwrap()
@@ -93,15 +93,15 @@ fn storage_grows_and_never_shrinks_below_what_the_volumes_have() {
 
 #[test]
 fn whoever_asked_for_too_large_volumes_hears_how_to_take_it_back_before_birth() {
-    let with = |size: &str, born: bool| {
+    let with = |size: &str, bootstrapped: bool| {
         let mut cluster = cluster("prod", json!({"replicas": 4, "storage": {"size": size}}));
-        cluster["status"] = json!({"storageSize": "2000Gi", "bootstrapped": born});
+        cluster["status"] = json!({"storageSize": "2000Gi", "bootstrapped": bootstrapped});
         cluster
     };
-    let way_out = "delete the CretoCluster and apply it again";
-    refused(&with("20Gi", false), Some(&with("2000Gi", false)), &["are 2000Gi", way_out]);
-    let told = rejection(&with("20Gi", true), Some(&with("2000Gi", true))).unwrap();
-    assert!(!told.contains(way_out), "{told}");
+    let advice = "delete the CretoCluster and apply it again";
+    refused(&with("20Gi", false), Some(&with("2000Gi", false)), &["are 2000Gi", advice]);
+    let message = rejection(&with("20Gi", true), Some(&with("2000Gi", true))).unwrap();
+    assert!(!message.contains(advice), "{message}");
 }
 
 #[test]
@@ -134,9 +134,9 @@ fn a_living_chain_may_have_another_number_of_validators() {
 
 #[test]
 fn a_chain_of_several_owners_keeps_its_name_and_has_no_gateway() {
-    let with = |members: Value, born: bool| {
+    let with = |members: Value, bootstrapped: bool| {
         let mut cluster = cluster("alice", json!({ "replicas": 1, "members": members }));
-        cluster["status"] = json!({ "bootstrapped": born });
+        cluster["status"] = json!({ "bootstrapped": bootstrapped });
         cluster
     };
     let trade = |sign: Option<&str>| {
@@ -183,7 +183,9 @@ fn machines_outside_of_kubernetes_belong_to_one_owner_and_come_and_go() {
         cluster["status"] = json!({ "bootstrapped": true });
         cluster
     };
-    let (none, one) = (with(json!(null)), with(json!({ "external": [machine] })));
+    let none = with(json!(null));
+    let one = with(json!({ "external": [machine] }));
+
     for (old, new) in [(&none, &one), (&one, &with(json!({ "external": [] }))), (&one, &none)] {
         assert_eq!(rejection(new, Some(old)), None);
     }
@@ -258,15 +260,15 @@ fn everything_of_ours_is_bounded() {
     assert_eq!(found, Vec::<String>::new(), "unbounded");
 }
 
-/// Every schema below `schema`, with its path.
-fn every<'a>(path: &str, schema: &'a Value, found: &mut Vec<(String, &'a Value)>) {
+/// Collects every schema below `schema`, with its path.
+fn collect_schemas<'a>(path: &str, schema: &'a Value, found: &mut Vec<(String, &'a Value)>) {
     found.push((path.to_string(), schema));
     for (name, below) in schema["properties"].as_object().into_iter().flatten() {
-        every(&format!("{path}.{name}"), below, found);
+        collect_schemas(&format!("{path}.{name}"), below, found);
     }
     for (key, sign) in [("items", "[]"), ("additionalProperties", "{}")] {
         if schema.get(key).is_some_and(Value::is_object) {
-            every(&format!("{path}{sign}"), &schema[key], found);
+            collect_schemas(&format!("{path}{sign}"), &schema[key], found);
         }
     }
 }
@@ -275,8 +277,9 @@ fn every<'a>(path: &str, schema: &'a Value, found: &mut Vec<(String, &'a Value)>
 /// an operator that reads 32 bits cannot read it.
 #[test]
 fn every_int32_of_the_whole_schema_is_bounded() {
-    let (schema, mut found) = (schema(), Vec::new());
-    every("", &schema, &mut found);
+    let schema = schema();
+    let mut found = Vec::new();
+    collect_schemas("", &schema, &mut found);
     let numbers: Vec<_> = found.iter().filter(|(_, schema)| schema["format"] == "int32").collect();
     assert!(numbers.iter().any(|(path, _)| path.ends_with("maxSkew")), "{numbers:?}");
     assert!(numbers.iter().any(|(path, _)| path.ends_with("weight")), "{numbers:?}");
@@ -374,14 +377,15 @@ fn a_backup_goes_to_a_bucket_and_its_rules_say_what_is_wrong() {
 
 #[test]
 fn a_chain_continues_one_backup_and_never_another() {
-    let with = |recovery: Value, born: bool| {
+    let with = |recovery: Value, bootstrapped: bool| {
         let mut cluster =
             cluster("prod", json!({ "replicas": 4, "bootstrap": { "recovery": recovery } }));
-        cluster["status"] = json!({ "bootstrapped": born });
+        cluster["status"] = json!({ "bootstrapped": bootstrapped });
         cluster
     };
-    let (named, by_id) =
-        (json!({ "backup": "b" }), json!({ "id": "i", "chainId": "a".repeat(64) }));
+    let named = json!({ "backup": "b" });
+    let by_id = json!({ "id": "i", "chainId": "a".repeat(64) });
+
     for recovery in [&named, &by_id] {
         assert_eq!(rejection(&with(recovery.clone(), false), None), None, "{recovery}");
     }
@@ -394,7 +398,7 @@ fn a_chain_continues_one_backup_and_never_another() {
     ] {
         let rejection = rejection(&with(point, false), None);
         assert_eq!(
-            rejection.is_some_and(|why| why.contains("either sequence or time")),
+            rejection.is_some_and(|message| message.contains("either sequence or time")),
             is_refused
         );
     }
@@ -415,7 +419,7 @@ fn a_backup_stays_that_of_its_cluster() {
     assert!(rejection.to_string().contains("create another CretoBackup"), "{rejection}");
 }
 
-/// Whether `typed` has all that is `written`. kubectl refuses fields that the definition lacks.
+/// Returns true if `typed` has all that is `written`. kubectl refuses unknown fields.
 fn keeps(typed: &Value, written: &Value) -> bool {
     match (typed, written) {
         (Value::Object(typed), Value::Object(written)) => written
@@ -425,7 +429,7 @@ fn keeps(typed: &Value, written: &Value) -> bool {
     }
 }
 
-/// A sample as the API server stores it.
+/// Returns a sample as the API server stores it.
 #[track_caller]
 fn sample<K: DeserializeOwned + Serialize>(name: &str) -> Value {
     let path = format!("{}/../config/samples/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
@@ -504,8 +508,9 @@ fn a_route_has_a_gateway_and_takes_names_of_dns_alone() {
     {
         refused(&with(name), None, &["spec.api.service.route.hostnames", "*.example.com"]);
     }
-    let (schema, mut found) = (schema(), Vec::new());
-    every("", &schema, &mut found);
+    let schema = schema();
+    let mut found = Vec::new();
+    collect_schemas("", &schema, &mut found);
     let (_, gateways) =
         found.iter().find(|(path, _)| path.ends_with(".api.service.route.parentRefs")).unwrap();
     assert_eq!((&gateways["minItems"], &gateways["maxItems"]), (&json!(1), &json!(32)));
@@ -584,7 +589,8 @@ fn disabled_gateway_cannot_have_what_only_a_gateway_enforces() {
 #[test]
 fn topic_prefixes_need_topics_and_reach_no_reserved_topic() {
     let with = |mut client: Value| {
-        (client["name"], client["roles"]) = (json!("tenants"), json!(["read"]));
+        client["name"] = json!("tenants");
+        client["roles"] = json!(["read"]);
         cluster("prod", json!({ "replicas": 4, "api": { "clients": [client] } }))
     };
     assert_eq!(rejection(&with(json!({ "topics": [], "topicPrefixes": ["crm-"] })), None), None);
