@@ -1,4 +1,7 @@
-//! The way to the API server, by the same flags and files as kubectl.
+//! Connects to the API server by the same flags and files as kubectl.
+//!
+//! [`Access`] holds the flags. Connecting yields a [`Scope`], the client and namespace that the
+//! commands work with. [`limited`] gives a request its timeout.
 
 use crate::{error::Error, proxy};
 use cretoai_args::text::{shell_path, shell_word};
@@ -15,9 +18,9 @@ use kube::{
 use std::{path::PathBuf, time::Duration};
 
 /// How long one request may take.
-const LIMIT: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the API server may take to accept a connection.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flags that mean what they mean to kubectl.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -40,7 +43,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// The flags with which a command of kubectl asks the same API server.
+    /// Returns the kubectl flags that select the same API server and user.
     fn connection_flags(&self) -> String {
         let mut flags = String::new();
         if let Some(context) = &self.context {
@@ -61,25 +64,28 @@ impl Access {
         let file = self.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from);
         let file = file.ok()?;
         let name = self.context.clone().or(file.current_context)?;
-        let context = file.contexts.into_iter().find(|one| one.name == name)?.context?;
-        file.clusters.into_iter().find(|one| one.name == context.cluster)?.cluster?.proxy_url
+        let context = file.contexts.into_iter().find(|entry| entry.name == name)?.context?;
+        file.clusters.into_iter().find(|entry| entry.name == context.cluster)?.cluster?.proxy_url
     }
 
-    /// A client, and the namespace that is meant.
+    /// Builds a client, and determines the namespace.
     pub async fn connect(&self) -> Result<Scope, Error> {
-        let denied = |error: &dyn std::fmt::Display| Error::Access(error.to_string());
+        let access_error = |error: &dyn std::fmt::Display| Error::Access(error.to_string());
         let options =
             KubeConfigOptions { context: self.context.clone(), ..KubeConfigOptions::default() };
         let mut config = match &self.kubeconfig {
             Some(path) => {
-                let file = Kubeconfig::read_from(path).map_err(|error| denied(&error))?;
-                Config::from_custom_kubeconfig(file, &options).await.map_err(|e| denied(&e))?
+                let file = Kubeconfig::read_from(path).map_err(|error| access_error(&error))?;
+                Config::from_custom_kubeconfig(file, &options)
+                    .await
+                    .map_err(|error| access_error(&error))?
             }
             None if self.context.is_some() => {
-                Config::from_kubeconfig(&options).await.map_err(|error| denied(&error))?
+                Config::from_kubeconfig(&options).await.map_err(|error| access_error(&error))?
             }
-            None => Config::infer().await.map_err(|error| denied(&error))?,
+            None => Config::infer().await.map_err(|error| access_error(&error))?,
         };
+
         if let Some(user) = &self.as_user {
             config.auth_info.impersonate = Some(user.clone());
         }
@@ -89,20 +95,24 @@ impl Access {
             }
             config.auth_info.impersonate_groups = Some(self.as_group.clone());
         }
+
         let proxy = proxy::select(&config.cluster_url, self.proxy_url(), proxy::variable);
         // The URL may hold a password, so the message does not repeat it.
-        let invalid = |_| denied(&"the proxy in HTTPS_PROXY, HTTP_PROXY or proxy-url is not a URL");
+        let invalid =
+            |_| access_error(&"the proxy in HTTPS_PROXY, HTTP_PROXY or proxy-url is not a URL");
         config.proxy_url = proxy.map(|proxy| proxy.parse::<Uri>()).transpose().map_err(invalid)?;
-        config.connect_timeout = Some(CONNECT);
+
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
         // The library would repeat an eviction that the budget forbids until nobody waits any more.
         config.default_retry = false;
+
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).map_err(|error| denied(&error))?;
+        let client = Client::try_from(config).map_err(|error| access_error(&error))?;
         Ok(Scope { client, access: self.clone(), namespace })
     }
 }
 
-/// The API server, and the namespace that is meant.
+/// A client of the API server, and the namespace in which a command works.
 #[derive(Clone)]
 pub struct Scope {
     /// The API server.
@@ -113,27 +123,27 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// The flags with which a command of kubectl asks the same API server.
+    /// Returns the kubectl flags that select the same API server and user.
     pub fn connection_flags(&self) -> String {
         self.access.connection_flags()
     }
 
-    /// The flags with which a command of kubectl means the same place.
+    /// Returns the kubectl flags that select the same API server, user and namespace.
     pub fn flags(&self) -> String {
         format!(" -n {}{}", self.namespace, self.connection_flags())
     }
 
-    /// The same API server, and another namespace.
+    /// Returns a scope with the same client and another namespace.
     pub fn within(&self, namespace: &str) -> Self {
         Self { namespace: namespace.into(), ..self.clone() }
     }
 
-    /// The namespace of `-n`, or else `namespace` instead of the context's.
+    /// Returns the scope of `-n`, or else `namespace` instead of the context's.
     pub fn or_within(&self, namespace: &str) -> Self {
         self.within(self.access.namespace.as_deref().unwrap_or(namespace))
     }
 
-    /// An API of the namespace.
+    /// Returns an API of the namespace.
     pub fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = NamespaceResourceScope>,
@@ -142,13 +152,13 @@ impl Scope {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// The spec of the CretoCluster `name` as it is in effect, with its defaults.
+    /// Returns the spec of the CretoCluster `name` as it is in effect, with its defaults.
     pub async fn effective_spec(&self, name: &str) -> Result<CretoClusterSpec, Error> {
         Ok(resolve(&self.cluster(name).await?).effective)
     }
 
-    /// The CretoCluster `name`, with its portable spec. If there is none, the error names those
-    /// that there are.
+    /// Reads the CretoCluster `name`, with its portable spec. If there is none, the error names
+    /// those that exist.
     pub async fn cluster(&self, name: &str) -> Result<CretoCluster, Error> {
         let api = self.api::<CretoCluster>();
         let what = format!("reading CretoCluster {name}");
@@ -156,6 +166,7 @@ impl Scope {
             cluster.spec = resolve(&cluster).portable;
             return Ok(cluster);
         }
+
         let all = clusters(api.list_metadata(&ListParams::default())).await?;
         let names: Vec<String> = all.items.iter().map(ResourceExt::name_any).collect();
         let there = match names.as_slice() {
@@ -167,7 +178,7 @@ impl Scope {
         Err(Error::NoCluster { name: name.into(), namespace: self.namespace.clone(), there })
     }
 
-    /// The API server's time. A wrong clock of this machine would make every age wrong.
+    /// Returns the API server's time. A wrong clock of this machine would make every age wrong.
     pub async fn now(&self) -> Result<Timestamp, Error> {
         let what = "asking for the version of Kubernetes";
         let request =
@@ -180,13 +191,13 @@ impl Scope {
     }
 }
 
-/// A list of CretoClusters. The API server only finds no list if it does not know the resource.
+/// Awaits a list of CretoClusters. A 404 can only mean that the CRD is not installed.
 pub async fn clusters<T>(
     request: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
     match limited("listing CretoClusters", request).await {
         Err(Error::Api { source, .. }) if is_not_found(&source) => Err(Error::NoDefinitions),
-        answer => answer,
+        response => response,
     }
 }
 
@@ -194,13 +205,13 @@ fn is_not_found(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_not_found())
 }
 
-/// The answer of the API server, if it comes in time.
+/// Awaits a request to the API server with a timeout. `what` names the request in errors.
 pub async fn limited<T>(
     what: &str,
     request: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
-    match tokio::time::timeout(LIMIT, request).await {
-        Ok(answer) => answer.map_err(Error::api(what)),
-        Err(_) => Err(Error::Timeout { what: what.into(), seconds: LIMIT.as_secs() }),
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
+        Ok(response) => response.map_err(Error::api(what)),
+        Err(_) => Err(Error::Timeout { what: what.into(), seconds: REQUEST_TIMEOUT.as_secs() }),
     }
 }

@@ -1,6 +1,7 @@
-//! The words that the shell offers after TAB. kubectl asks `kubectl_complete-creto`, which asks
-//! `kubectl creto __complete WORD...` in the protocol of the library Cobra: a line for each
-//! proposal, and a last one with a number.
+//! Shell completion: the words that are offered after TAB.
+//!
+//! kubectl runs `kubectl_complete-creto`, which runs `kubectl creto __complete WORD...`. The output
+//! follows the protocol of the Cobra library: a line per candidate, then one with a directive.
 
 use crate::{
     access::{Access, Scope},
@@ -13,11 +14,11 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::{Api, ResourceExt, api::ListParams, config::Kubeconfig};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Nobody waits longer for a proposal.
+/// How long the lookup of names may take. Nobody waits longer at a prompt.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Cobra's word for "no names of files".
+/// Cobra's directive for "no names of files".
 const NO_FILES: &str = ":4";
-/// Cobra's word for "names of files".
+/// Cobra's directive for "names of files".
 const FILES: &str = ":0";
 
 /// The kind of the next word.
@@ -31,12 +32,12 @@ enum Completion {
 
 /// The words that were typed so far.
 #[derive(Debug, Default)]
-struct Typed {
+struct CommandLine {
     options: BTreeMap<String, String>,
     completion: Option<Completion>,
 }
 
-fn option<'a>(levels: &[&'a Command], word: &str) -> Option<&'a Arg> {
+fn find_option<'a>(levels: &[&'a Command], word: &str) -> Option<&'a Arg> {
     let arguments = || levels.iter().flat_map(|command| command.get_arguments());
     match word.strip_prefix("--") {
         Some(long) => arguments().find(|argument| argument.get_long() == Some(long)),
@@ -54,26 +55,27 @@ fn describe(text: Option<&clap::builder::StyledStr>) -> String {
 
 /// Reads the words, the last of which is being typed. The command was built, so that each verb has
 /// the flags of all verbs, too.
-fn typed(root: &Command, words: &[String]) -> Typed {
-    let mut typed = Typed::default();
+fn typed(root: &Command, words: &[String]) -> CommandLine {
+    let mut typed = CommandLine::default();
     let mut levels = vec![root];
     let mut positions = 0;
-    let mut expects: Option<&Arg> = None;
+    let mut pending_option: Option<&Arg> = None;
     let Some((last, before)) = words.split_last() else { return typed };
+
     for word in before {
-        if let Some(argument) = expects.take() {
+        if let Some(argument) = pending_option.take() {
             typed.options.insert(argument.get_id().to_string(), word.clone());
         } else if word.starts_with('-') {
             let (name, value) = word
                 .split_once('=')
                 .map_or((word.as_str(), None), |(name, value)| (name, Some(value)));
-            let found = option(&levels, name);
+            let found = find_option(&levels, name);
             match (found, value) {
                 (Some(argument), Some(value)) => {
                     typed.options.insert(argument.get_id().to_string(), value.into());
                 }
                 (Some(argument), None) if argument.get_action().takes_values() => {
-                    expects = Some(argument);
+                    pending_option = Some(argument);
                 }
                 _ => {}
             }
@@ -83,7 +85,8 @@ fn typed(root: &Command, words: &[String]) -> Typed {
             positions += 1;
         }
     }
-    typed.completion = Some(if let Some(argument) = expects {
+
+    typed.completion = Some(if let Some(argument) = pending_option {
         let known = argument.get_possible_values();
         let known =
             known.iter().map(|word| (word.get_name().to_owned(), describe(word.get_help())));
@@ -115,7 +118,7 @@ fn typed(root: &Command, words: &[String]) -> Typed {
     typed
 }
 
-/// The names that an argument can have; nothing, if it is a file.
+/// Returns the names that an argument can have, or `None` if it is a file.
 async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, Error> {
     if argument == "context" {
         let file = match &access.kubeconfig {
@@ -128,13 +131,15 @@ async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, E
     if matches!(argument, "kubeconfig" | "file" | "directory" | "genesis") {
         return Ok(None);
     }
+
     let scope = access.connect().await?;
     Ok(Some(match argument {
-        "name" | "cluster" | "like" => of::<CretoCluster>(&scope, "").await?,
+        "name" | "cluster" | "like" => list_names::<CretoCluster>(&scope, "").await?,
         "pod" | "pods" => {
-            of::<Pod>(&scope, &format!("{CLUSTER},app.kubernetes.io/name=cretoai-node")).await?
+            list_names::<Pod>(&scope, &format!("{CLUSTER},app.kubernetes.io/name=cretoai-node"))
+                .await?
         }
-        "from" => of::<CretoBackup>(&scope, "").await?,
+        "from" => list_names::<CretoBackup>(&scope, "").await?,
         "namespace" => {
             let api = Api::<Namespace>::all(scope.client.clone());
             let all = api.list_metadata(&ListParams::default()).await;
@@ -145,7 +150,7 @@ async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, E
     }))
 }
 
-async fn of<K>(scope: &Scope, labels: &str) -> Result<Vec<String>, Error>
+async fn list_names<K>(scope: &Scope, labels: &str) -> Result<Vec<String>, Error>
 where
     K: kube::Resource<Scope = kube::core::NamespaceResourceScope>
         + Clone
@@ -158,11 +163,11 @@ where
     Ok(all.items.iter().map(ResourceExt::name_any).collect())
 }
 
-/// Answers the shell. An error is no proposal.
+/// Returns the response for the shell. An error yields no candidates.
 pub async fn respond(mut root: Command, words: &[String]) -> String {
     root.build();
     let typed = typed(&root, words);
-    let begun = words.last().map(String::as_str).unwrap_or_default();
+    let prefix = words.last().map(String::as_str).unwrap_or_default();
     let offered = match typed.completion {
         None => Vec::new(),
         Some(Completion::Words(words)) => words,
@@ -185,8 +190,9 @@ pub async fn respond(mut root: Command, words: &[String]) -> String {
             }
         }
     };
+
     let mut text = String::new();
-    for (word, about) in offered.into_iter().filter(|(word, _)| word.starts_with(begun)) {
+    for (word, about) in offered.into_iter().filter(|(word, _)| word.starts_with(prefix)) {
         text += &if about.is_empty() { format!("{word}\n") } else { format!("{word}\t{about}\n") };
     }
     text + NO_FILES + "\n"
@@ -240,7 +246,7 @@ mod tests {
     #[tokio::test]
     async fn the_answer_ends_with_cobras_word() {
         let words = ["sta".to_owned()];
-        let told = respond(crate::Arguments::command(), &words).await;
-        assert!(told.starts_with("status\t") && told.ends_with("\n:4\n"), "{told}");
+        let response = respond(crate::Arguments::command(), &words).await;
+        assert!(response.starts_with("status\t") && response.ends_with("\n:4\n"), "{response}");
     }
 }

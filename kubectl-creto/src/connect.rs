@@ -1,4 +1,7 @@
-//! `kubectl creto connect`: a local port that leads to the gateway, with one client's credentials.
+//! `kubectl creto connect`: forwards a local port to the gateway, with one client's credentials.
+//!
+//! The gateway is the Deployment that serves the ledger's HTTP API. Each client in
+//! `spec.api.clients` has a Secret with its token, which this command puts into a temporary file.
 
 use crate::{
     access::{Scope, limited},
@@ -46,6 +49,7 @@ pub async fn client_secret(scope: &Scope, args: &Connect) -> Result<Secret, Erro
             args.client
         )));
     }
+
     let name = ApiClient::secret_name(&args.name, &args.client);
     for second in 0..WAIT_SECONDS {
         if let Some(secret) = limited("reading the token", scope.api().get_opt(&name)).await?
@@ -68,9 +72,10 @@ pub async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, E
     let pods =
         limited("listing gateways", api.list(&ListParams::default().labels(&selector))).await?;
     let is_ready = |pod: &&Pod| {
-        let mut conditions = pod.status.iter().flat_map(|it| it.conditions.iter().flatten());
+        let mut conditions =
+            pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
         pod.metadata.deletion_timestamp.is_none()
-            && conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+            && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
     };
     Ok(pods.iter().find(is_ready).map(ResourceExt::name_any))
 }
@@ -100,7 +105,8 @@ pub async fn forward_to(
 
 async fn serve(listener: TcpListener, scope: Scope, cluster: String) {
     while let Ok((stream, _)) = listener.accept().await {
-        let (scope, cluster) = (scope.clone(), cluster.clone());
+        let scope = scope.clone();
+        let cluster = cluster.clone();
         tokio::spawn(async move {
             if let Err(error) = forward(&scope, &cluster, stream).await {
                 eprintln!("error: {error}");
@@ -112,26 +118,31 @@ async fn serve(listener: TcpListener, scope: Scope, cluster: String) {
 /// Serves until the command ends, or until Ctrl-C.
 pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
     let data = client_secret(scope, args).await?.data.unwrap_or_default();
+
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
     let listener =
         listener.map_err(|error| Error::Connect(format!("--port {}: {error}", args.port)))?;
     let is_tls = data.get("url").is_some_and(|url| url.0.starts_with(b"https:"));
     let url = format!("{}://{}", if is_tls { "https" } else { "http" }, listener.local_addr()?);
-    let (mut variables, mut files) = (vec![("CRETO_SERVER", url.clone())], Vec::new());
+
+    let mut variables = vec![("CRETO_SERVER", url.clone())];
+    let mut files = Vec::new();
     for (variable, key) in [("CRETO_TOKEN_FILE", "token"), ("CRETO_CA", "ca.crt")] {
-        let Some(content) = data.get(key).filter(|it| !it.0.is_empty()) else { continue };
+        let Some(content) = data.get(key).filter(|value| !value.0.is_empty()) else { continue };
         // Only the user can read it, and it is removed on return.
         let file = tempfile::NamedTempFile::new().map_err(Error::file(std::env::temp_dir()))?;
         std::fs::write(&file, &content.0).map_err(Error::file(file.path()))?;
         variables.push((variable, file.path().display().to_string()));
         files.push(file);
     }
+
     tokio::spawn(serve(listener, scope.clone(), args.name.clone()));
     let Some((program, arguments)) = args.command.split_first() else {
         variables.iter().for_each(|(name, value)| println!("export {name}={}", shell_word(value)));
         eprintln!("The explorer is at {url}/ and takes the token in CRETO_TOKEN_FILE.");
         return Ok(tokio::signal::ctrl_c().await?);
     };
+
     // Ctrl-C ends the command, and this process stays to remove the files.
     tokio::spawn(tokio::signal::ctrl_c());
     let status = Command::new(program)

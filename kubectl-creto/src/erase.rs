@@ -1,4 +1,9 @@
-//! `kubectl creto erase`: reaches the pods by port forwarding, with the keys in the Secrets.
+//! `kubectl creto erase` and `resubmit`: runs these shared commands against a CretoCluster.
+//!
+//! `erase` hides entries from reads by an order that the admin key signs. `resubmit` writes the
+//! tail, the events after the old chain's last checkpoint, into a restored ledger. Both live in
+//! other crates. This module is their `Deployment`: it reaches the pods by port forwarding, and
+//! reads the keys from the Secrets.
 
 use crate::{
     access::{Scope, limited},
@@ -105,6 +110,7 @@ pub async fn resubmit_tail(scope: &Scope, name: &str) -> Result<()> {
     cretoai_import::command::resubmit_pending(&cluster).await
 }
 
+/// A CretoCluster whose pods are reached through forwarded ports.
 struct Cluster<'a> {
     scope: &'a Scope,
     name: &'a str,
@@ -120,13 +126,16 @@ impl Cluster<'_> {
         if let Some(address) = self.forwarded.borrow().get(&(name.clone(), port)).cloned() {
             return Ok(Endpoint { name, address });
         }
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, scope, pod) =
-            (listener.local_addr()?.to_string(), self.scope.clone(), name.clone());
+        let address = listener.local_addr()?.to_string();
+        let scope = self.scope.clone();
+        let pod = name.clone();
         self.forwarded.borrow_mut().insert((name.clone(), port), address.clone());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (scope, pod) = (scope.clone(), pod.clone());
+                let scope = scope.clone();
+                let pod = pod.clone();
                 tokio::spawn(async move {
                     if let Err(error) = forward_to(&scope, &pod, port, stream).await {
                         eprintln!("warning: pod {pod}: {error}");
@@ -197,6 +206,7 @@ impl Deployment for Cluster<'_> {
             let name = name.unwrap_or_else(|| format!("{}-admin-key", self.name));
             return self.key(&name).await.map(AdminKey::Local);
         };
+
         let mut credentials = Credentials::default();
         if let Some(name) = &signer.token_secret {
             credentials.token =
@@ -209,6 +219,7 @@ impl Deployment for Cluster<'_> {
             credentials.authorities =
                 Some(ca.with_context(|| format!("ConfigMap {name} has no ca.crt"))?.into());
         }
+
         let key = decode_base64(&signer.public_key).and_then(|key| PublicKey::from_slice(&key));
         let key = key.context("spec.keys.admin.signer.publicKey is not a key")?;
         Ok(AdminKey::Remote { url: signer.url.clone(), credentials, key })
@@ -224,6 +235,7 @@ impl Deployment for Cluster<'_> {
             return arguments
                 .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
         };
+
         let mut data = BTreeMap::new();
         if let Some(tls) = api.tls.as_ref().filter(|_| client.is_none() && api.admits_anonymous()) {
             let ca = self.secret(&tls.secret(self.name), "ca.crt").await?;
@@ -242,8 +254,10 @@ impl Deployment for Cluster<'_> {
             client.is_some() || api.admits_anonymous(),
             "the gateway needs credentials; pass --client NAME, or --server and --token-file"
         );
+
         let pod = ready_pod(self.scope, self.name).await?.context("no gateway pod is ready")?;
-        let mut value = |key: &str| data.remove(key).map(|it| it.0).filter(|it| !it.is_empty());
+        let mut value =
+            |key: &str| data.remove(key).map(|bytes| bytes.0).filter(|bytes| !bytes.is_empty());
         let scheme = if api.tls.is_some() { "https" } else { "http" };
         let token = value("token").map(String::from_utf8).transpose()?;
         let url = format!("{scheme}://{}", self.forward(pod, API_PORT).await?.address);

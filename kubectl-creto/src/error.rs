@@ -1,8 +1,8 @@
-//! Errors, in sentences that name the field, the value and the fix.
+//! The errors of all commands. Each message names the field, the value and the fix.
 
 use std::{io, path::PathBuf};
 
-/// HTTP's word for a request that is refused for now, such as an eviction that a
+/// The HTTP status for a request that is refused for now, such as an eviction that a
 /// PodDisruptionBudget forbids.
 pub const TOO_MANY_REQUESTS: u16 = 429;
 
@@ -26,7 +26,7 @@ pub enum Error {
     Api {
         /// The object of the request.
         what: String,
-        /// The answer.
+        /// The client's error.
         source: Box<kube::Error>,
     },
     /// The API server did not answer.
@@ -53,7 +53,7 @@ pub enum Error {
         name: String,
         /// Where it was looked for.
         namespace: String,
-        /// Which there are.
+        /// A phrase that lists the CretoClusters that exist.
         there: String,
     },
     /// There is no such node.
@@ -143,7 +143,7 @@ pub enum Error {
         /// What it waits for.
         why: String,
     },
-    /// Two owners have one name, or somebody changed the offer in the folder.
+    /// Two owners have one name, or somebody changed the offer in the directory.
     #[error(
         "{} names another admin key than CretoCluster {name} has, so it is the offer of another \
          owner with this name; choose another name for the CretoCluster, or remove the file if \
@@ -153,10 +153,10 @@ pub enum Error {
     OtherOwner {
         /// The CretoCluster.
         name: String,
-        /// The offer in the folder.
+        /// The file of the offer.
         path: PathBuf,
     },
-    /// There is no place for backups.
+    /// There is no backup destination.
     #[error(
         "spec.backup of CretoCluster {0} is not set, so there is no place for backups; `kubectl explain creto.spec.backup` shows its fields"
     )]
@@ -164,9 +164,9 @@ pub enum Error {
     /// A backup failed.
     #[error("CretoBackup {name} failed: {why}")]
     BackupFailed {
-        /// Its name.
+        /// The name of the CretoBackup.
         name: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
     /// A backup cannot proceed.
@@ -175,7 +175,7 @@ pub enum Error {
          this names, and the backup continues by itself"
     )]
     BackupBlocked {
-        /// Its name.
+        /// The name of the CretoBackup.
         name: String,
         /// The cause.
         why: String,
@@ -183,7 +183,7 @@ pub enum Error {
     /// A backup takes longer than one wants to wait.
     #[error("CretoBackup {name} is still {phase}; --timeout was too short to see its end")]
     BackupGoesOn {
-        /// Its name.
+        /// The name of the CretoBackup.
         name: String,
         /// How far it is.
         phase: String,
@@ -229,13 +229,13 @@ pub enum Error {
     /// No further validator can be moved to another storage class.
     #[error("cannot move the volumes: {0}")]
     Migration(String),
-    /// A question needs a person.
+    /// A confirmation needs a terminal.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
     NotInteractive(String),
     /// `status --check`, `check` or `repair` found something to do.
     #[error("{0}")]
     Check(String),
-    /// A person said no.
+    /// The user declined the confirmation.
     #[error("nothing was changed")]
     NotConfirmed,
     /// Nothing says of which chain a file must be.
@@ -246,7 +246,7 @@ pub enum Error {
     Unproven {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The reason.
         why: String,
     },
     /// `verify` got a file whose name is not that of a backup.
@@ -279,12 +279,12 @@ pub enum Error {
 }
 
 impl Error {
-    /// The API server's error after a request for `what`.
+    /// Returns a function that wraps the error of the request `what`.
     pub fn api(what: impl Into<String>) -> impl FnOnce(kube::Error) -> Self {
         move |source| Self::Api { what: what.into(), source: Box::new(source) }
     }
 
-    /// Whether the API server may answer the same request a moment later.
+    /// Returns true if the API server may answer the same request a moment later.
     pub fn is_passing(&self) -> bool {
         match self {
             Self::Timeout { .. } => true,
@@ -296,25 +296,25 @@ impl Error {
         }
     }
 
-    /// Whether the object exists already, or has changed since it was read.
+    /// Returns true if the object exists already, or has changed since it was read.
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Api { source, .. }
             if matches!(&**source, kube::Error::Api(status) if status.code == 409))
     }
 
-    /// Whether the user's roles do not allow the request.
+    /// Returns true if the user's roles do not allow the request.
     pub fn is_forbidden(&self) -> bool {
         matches!(self, Self::Api { source, .. }
             if matches!(&**source, kube::Error::Api(status) if status.is_forbidden()))
     }
 
-    /// The system's error about a file.
+    /// Returns a function that wraps an I/O error with its path.
     pub fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::File { path: path.into(), source }
     }
 }
 
-/// The API server's own sentence, without the library's frame.
+/// Returns the API server's own message, or else the error with all its causes.
 pub fn api_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),

@@ -1,4 +1,6 @@
-//! `kubectl creto logs`: what all pods of a cluster wrote, by time.
+//! `kubectl creto logs`: prints the logs of all pods of a cluster, merged by time.
+//!
+//! With `--follow`, one task streams each pod's log, and new pods are found by polling.
 
 use crate::{
     access::{Scope, limited},
@@ -22,9 +24,9 @@ use tokio::{sync::mpsc, task::JoinHandle};
 /// The names that the operator gives its containers.
 const OUR_CONTAINERS: [&str; 4] = ["node", "api", "backup", "request"];
 /// Lines that may wait for the terminal.
-const WAITING: usize = 4096;
+const CHANNEL_CAPACITY: usize = 4096;
 /// How long a live line waits for those of other pods.
-const TURN: Duration = Duration::from_millis(250);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 /// How often new pods are looked for.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -46,12 +48,12 @@ pub struct Logs {
     pub tail: i64,
 }
 
-/// Prints them.
+/// Runs `kubectl creto logs`.
 pub async fn print(scope: &Scope, args: &Logs) -> Result<(), Error> {
     scope.cluster(&args.name).await?;
     let pods = pods(scope, args).await?;
-    let is_there = |name: &str| pods.iter().any(|pod| pod.name_any() == name);
-    match args.pods.iter().find(|name| !is_there(name)) {
+    let exists = |name: &str| pods.iter().any(|pod| pod.name_any() == name);
+    match args.pods.iter().find(|name| !exists(name)) {
         Some(pod) if !args.follow => {
             let (pod, namespace) = (pod.clone(), scope.namespace.clone());
             return Err(Error::NoPod { pod, cluster: args.name.clone(), namespace });
@@ -60,11 +62,13 @@ pub async fn print(scope: &Scope, args: &Logs) -> Result<(), Error> {
         None if pods.is_empty() => eprintln!("{} has no pod yet", args.name),
         None => {}
     }
+
     let width = pods.iter().map(|pod| pod.name_any().len()).max().unwrap_or_default();
     let width = if pods.len() == 1 { 0 } else { width };
     if args.follow {
         return follow(scope, args, width).await;
     }
+
     let api = scope.api::<Pod>();
     let read = pods.iter().map(|pod| of_pod(&api, pod, args.since, args.tail));
     let (logs, errors): (Vec<_>, Vec<_>) = join_all(read).await.into_iter().unzip();
@@ -93,7 +97,7 @@ async fn pods(scope: &Scope, args: &Logs) -> Result<Vec<Pod>, Error> {
     Ok(pods)
 }
 
-/// The log of a pod, with what it wrote before its last restart, and why some of it is missing.
+/// Returns a pod's log, also from before its last restart, and the error if a part is missing.
 pub async fn of_pod(
     api: &Api<Pod>,
     pod: &Pod,
@@ -104,7 +108,9 @@ pub async fn of_pod(
     let containers =
         pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let restarted = containers.map(|container| container.restart_count).sum::<i32>() > 0;
-    let (mut all, mut missing) = (Vec::new(), None);
+
+    let mut all = Vec::new();
+    let mut missing = None;
     for previous in restarted.then_some(true).into_iter().chain([false]) {
         let parameters = LogParams {
             container: container(pod),
@@ -137,21 +143,22 @@ fn show(lines: &[Line], width: usize) -> Result<(), Error> {
 }
 
 async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
-    let (to, mut arriving) = mpsc::channel(WAITING);
+    let (sender, mut receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let mut readers: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
     let mut window = Window::default();
-    let mut turns = tokio::time::interval(TURN);
-    let mut looks = tokio::time::interval(POLL_INTERVAL);
+    let mut flushes = tokio::time::interval(FLUSH_INTERVAL);
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
+
     loop {
         tokio::select! {
-            line = arriving.recv() => {
+            line = receiver.recv() => {
                 if let Some(line) = line {
                     window.push(line);
                 }
             }
-            _ = turns.tick() => show(&window.turn(), width)?,
-            _ = looks.tick() => {
-                // Without an answer the present readers go on.
+            _ = flushes.tick() => show(&window.turn(), width)?,
+            _ = polls.tick() => {
+                // If the list fails, the present readers go on.
                 let Ok(pods) = pods(scope, args).await else { continue };
                 readers.retain(|_, reader| !reader.is_finished());
                 for found in &pods {
@@ -171,7 +178,7 @@ async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
                         let since = args.since.map(|since| since.as_secs().max(1));
                         parameters.since_seconds = since;
                     }
-                    let reader = read(scope.api(), pod.clone(), parameters, to.clone());
+                    let reader = read(scope.api(), pod.clone(), parameters, sender.clone());
                     readers.insert(pod, tokio::spawn(reader));
                 }
             }
@@ -180,27 +187,28 @@ async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
 }
 
 /// Reads the log of one pod until its container ends.
-async fn read(api: Api<Pod>, pod: String, parameters: LogParams, to: mpsc::Sender<Line>) {
+async fn read(api: Api<Pod>, pod: String, parameters: LogParams, sender: mpsc::Sender<Line>) {
     let stream = match api.log_stream(&pod, &parameters).await {
         Ok(stream) => stream,
-        // A container that is being made has no log: the next look tries again.
+        // A container that is being created has no log: the next poll tries again.
         Err(kube::Error::Api(_)) => return,
         Err(error) => {
             eprintln!("the log of {pod} cannot be read now: {}", api_message(&error));
             return;
         }
     };
+
     let mut lines = stream.lines();
     // The API server counts whole seconds, so that some lines come again.
-    let known = parameters.since_time;
-    let mut at = known.unwrap_or_else(Timestamp::now);
+    let resume_after = parameters.since_time;
+    let mut at = resume_after.unwrap_or_else(Timestamp::now);
     while let Ok(Some(raw)) = lines.try_next().await {
         let line = Line::parse(&pod, &raw, at);
         at = line.at;
-        if known.is_some_and(|known| line.at <= known) {
+        if resume_after.is_some_and(|resume_after| line.at <= resume_after) {
             continue;
         }
-        if to.send(line).await.is_err() {
+        if sender.send(line).await.is_err() {
             return;
         }
     }

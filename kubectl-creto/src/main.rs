@@ -1,8 +1,10 @@
-//! `kubectl creto`: how a chain is, what to type next, and the orders of the bad days.
+//! The kubectl plugin `kubectl creto`: shows a cluster's state and the next steps, and repairs it.
 //!
-//! The rule: it says only what it saw, and for the rest since when it is not known. It changes a
-//! cluster by the same ways as people do (fields, resources, evictions), so that the operator's
-//! budget and the API server's rules hold for it as for everybody.
+//! This file parses the command line and dispatches to one module per command.
+//!
+//! Invariant: the plugin reports only what it has observed, and says since when the rest is
+//! unknown. It changes a cluster as a person would (fields, resources, evictions), so the
+//! operator's disruption budget and the API server's rules apply to it as to everybody.
 
 mod access;
 mod commands;
@@ -152,19 +154,21 @@ async fn main() -> ExitCode {
     if let Some(code) = proxy::rerun_if_needed() {
         return code;
     }
+
     let words = std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
     let words: Vec<String> = words.collect();
     if let Some((verb, words)) = words.split_first()
         && verb == "__complete"
     {
-        let told = complete::respond(Arguments::command(), words).await;
-        return ended(print(&told));
+        let candidates = complete::respond(Arguments::command(), words).await;
+        return exit_code(print(&candidates));
     }
+
     let arguments = cretoai_args::parse(&cretoai_args::programs::PLUGIN, |_, _| false);
-    ended(run(&arguments).await)
+    exit_code(run(&arguments).await)
 }
 
-fn ended(result: Result<(), Error>) -> ExitCode {
+fn exit_code(result: Result<(), Error>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         // A reader that closed the pipe has seen enough.
@@ -185,6 +189,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
     if let Verb::Verify(args) = &arguments.verb {
         return print(&verify::verify(&arguments.access, args).await?);
     }
+
     let scope = arguments.access.connect().await?;
     match &arguments.verb {
         Verb::Status { name: Some(name), output, check, .. } => {
@@ -194,10 +199,10 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
                 Output::Json => serde_json::to_string_pretty(&status_report)? + "\n",
                 Output::Human => status::page(&status_report, snapshot.now, colour()),
             };
-            verdict(*check, &[status_report], print(&text))
+            check_result(*check, &[status_report], print(&text))
         }
         Verb::Status { name: None, all_namespaces, output, check } => {
-            several(&scope, *all_namespaces, *output, *check).await
+            status_of_all(&scope, *all_namespaces, *output, *check).await
         }
         Verb::Logs(args) => logs::print(&scope, args).await,
         Verb::Restart(args) => commands::restart(&scope, args).await,
@@ -237,14 +242,15 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
     }
 }
 
-/// The result of `status`. A failed check counts even if the reader has closed the pipe.
-fn verdict(
+/// Returns the result of `status`. A failed check counts even if the reader has closed the pipe.
+fn check_result(
     check: bool,
     status_reports: &[status::StatusReport],
     printed: Result<(), Error>,
 ) -> Result<(), Error> {
     let pending = status_reports.iter().filter(|status_report| !status_report.has_nothing_to_do());
-    let pending: Vec<_> = pending.map(|one| format!("{}/{}", one.namespace, one.name)).collect();
+    let pending: Vec<_> =
+        pending.map(|report| format!("{}/{}", report.namespace, report.name)).collect();
     match (check, status_reports, pending.as_slice()) {
         (true, [], _) => Err(Error::Check("there is no CretoCluster to check".into())),
         (true, _, [_, ..]) => {
@@ -254,20 +260,23 @@ fn verdict(
     }
 }
 
-/// All clusters: one in full, more of them in a line each.
-async fn several(
+/// Runs `status` without a name: prints a single cluster in full, or several in a line each.
+async fn status_of_all(
     scope: &Scope,
-    everywhere: bool,
+    all_namespaces: bool,
     output: Output,
     check: bool,
 ) -> Result<(), Error> {
     let api: Api<DeserializeGuard<CretoCluster>> =
-        if everywhere { Api::all(scope.client.clone()) } else { scope.api() };
+        if all_namespaces { Api::all(scope.client.clone()) } else { scope.api() };
     let now = scope.now().await?;
     let all = ListParams::default();
     let (listed, operators) =
         tokio::join!(access::clusters(api.list(&all)), snapshot::operators(scope));
-    let (mut clusters, mut other) = (Vec::new(), "");
+
+    let mut clusters = Vec::new();
+    // Becomes a word of the message below once a cluster is left out.
+    let mut other = "";
     for DeserializeGuard(found) in listed?.items {
         match found {
             Ok(cluster) => clusters.push(cluster),
@@ -282,6 +291,7 @@ async fn several(
             }
         }
     }
+
     let is_page = clusters.len() == 1 && output == Output::Human;
     let mut status_reports = Vec::new();
     for cluster in clusters {
@@ -292,11 +302,12 @@ async fn several(
             Snapshot::from_resource(&scope, cluster, &operators, now)
         }));
     }
+
     let text = match (output, status_reports.as_slice()) {
         (Output::Json, _) => serde_json::to_string_pretty(&status_reports)? + "\n",
         (Output::Human, []) => {
-            let place = if everywhere { "any namespace" } else { &scope.namespace };
-            format!("There is no{other} CretoCluster in {place}.\n")
+            let location = if all_namespaces { "any namespace" } else { &scope.namespace };
+            format!("There is no{other} CretoCluster in {location}.\n")
         }
         (Output::Human, [status_report]) => status::page(status_report, now, colour()),
         (Output::Human, _) => status::overview(&status_reports),
@@ -305,12 +316,13 @@ async fn several(
     if check && !other.is_empty() {
         return Err(Error::Check("a CretoCluster could not be checked".into()));
     }
-    verdict(check, &status_reports, printed)
+    check_result(check, &status_reports, printed)
 }
 
 /// Whether colours help: only on a terminal, and not where NO_COLOR forbids them.
 fn colour() -> bool {
-    std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
+    std::io::stdout().is_terminal()
+        && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
 fn print(text: &str) -> Result<(), Error> {

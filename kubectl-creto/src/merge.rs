@@ -1,4 +1,6 @@
-//! The logs of several pods as one, in the order in which their lines were written.
+//! Merges the logs of several pods by the time at which their lines were written.
+//!
+//! [`merge`] does so for complete logs, and [`Window`] for the live lines of `logs --follow`.
 
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
@@ -25,7 +27,7 @@ impl Line {
     }
 }
 
-/// All lines of one log.
+/// Parses all lines of one log.
 pub fn lines(pod: &str, log: &str) -> Vec<Line> {
     let mut at = Timestamp::MIN;
     let mut lines = Vec::new();
@@ -37,7 +39,7 @@ pub fn lines(pod: &str, log: &str) -> Vec<Line> {
     lines
 }
 
-/// The lines of several logs by time. Lines of one pod never change places, whatever its clock did.
+/// Merges logs by time. The lines of one pod keep their order, even if its clock was set back.
 pub fn merge(logs: Vec<Vec<Line>>) -> Vec<Line> {
     let mut all = Vec::new();
     for log in logs {
@@ -62,7 +64,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// Takes a line in.
+    /// Buffers a line until it is due.
     pub fn push(&mut self, line: Line) {
         let newest = self.newest.entry(line.pod.clone()).or_insert(Timestamp::MIN);
         *newest = line.at.max(*newest);

@@ -11,7 +11,7 @@ use std::{
     process::{Command, ExitCode},
 };
 
-/// The variable `name`, or its lower-case form, unless it is empty.
+/// Returns the environment variable `name`, or its lower-case form, unless it is empty.
 pub fn variable(name: &str) -> Option<String> {
     let read = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
     read(name).or_else(|| read(&name.to_ascii_lowercase()))
@@ -27,9 +27,11 @@ pub fn select(
     if let Some(proxy) = configured.filter(|proxy| !proxy.is_empty()) {
         return Some(proxy);
     }
+
     let is_plain = server.scheme_str() == Some("http");
     let proxy = variable(if is_plain { "HTTP_PROXY" } else { "HTTPS_PROXY" })?;
     let proxy = if proxy.contains("://") { proxy } else { format!("http://{proxy}") };
+
     // The matcher knows neither ports nor "*.".
     let port = format!(":{}", server.port_u16().unwrap_or(if is_plain { 80 } else { 443 }));
     let listed = variable("NO_PROXY").unwrap_or_default();
@@ -42,7 +44,7 @@ pub fn select(
     (!entries.contains(&"*") && matcher.intercept(server).is_some()).then_some(proxy)
 }
 
-/// `listed` without the entries on which the kube crate fails, if it has any.
+/// Returns `listed` without the entries on which the kube crate fails, if it has any.
 fn cleaned(listed: &str) -> Option<String> {
     let is_valid = |entry: &&str| {
         let entry = entry.trim();
@@ -52,6 +54,7 @@ fn cleaned(listed: &str) -> Option<String> {
             _ => listed.trim() == "*" || entry.parse::<Uri>().is_ok_and(|uri| uri.host().is_some()),
         }
     };
+
     let valid = listed.split(',').filter(is_valid).collect::<Vec<_>>().join(",");
     let matches_all = listed.split(',').any(|entry| entry.trim() == "*");
     (valid != listed).then(|| if matches_all { "*".to_owned() } else { valid })

@@ -1,7 +1,8 @@
-//! The facts that are read about a cluster: from the API server, and through it from the nodes
-//! themselves.
+//! Reads the state of a cluster: from the API server, and through it from the nodes themselves.
 //!
-//! The rule: a part that cannot be read costs only itself, and its place holds the reason.
+//! `status`, `report` and other commands decide from the resulting [`Snapshot`].
+//!
+//! Invariant: a part that cannot be read fails no other part. Its field holds the reason instead.
 
 use crate::{
     access::{Scope, limited},
@@ -38,7 +39,7 @@ pub const OPERATOR: &str = "app.kubernetes.io/name=creto-operator";
 /// The name of the operator's lease.
 const LEASE: &str = "creto-operator";
 /// How long a node may take to answer.
-const NODE_LIMIT: Duration = Duration::from_secs(3);
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Something that was read, or why it was not.
 pub type ReadResult<T> = Result<T, String>;
@@ -64,7 +65,7 @@ pub struct Operator {
     pub namespace: String,
     /// The namespaces that it looks after. Empty: all.
     pub watches: Vec<String>,
-    /// The pod that acts.
+    /// The pod that holds the lease.
     pub holder: Option<String>,
     /// When that pod last renewed its lease, by its own clock.
     pub renewed: Option<Timestamp>,
@@ -79,7 +80,7 @@ pub struct Snapshot {
     pub now: Timestamp,
     /// The flags that a command of kubectl needs.
     pub flags: String,
-    /// Those that it needs in other namespaces, too.
+    /// The kubectl flags that select the API server, without the namespace.
     pub connection_flags: String,
     /// The resource.
     pub cluster: CretoCluster,
@@ -100,7 +101,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// The resource alone, without its pods and nodes.
+    /// Builds a snapshot of the resource alone, without its pods and nodes.
     pub fn from_resource(
         scope: &Scope,
         cluster: CretoCluster,
@@ -124,7 +125,7 @@ impl Snapshot {
         }
     }
 
-    /// All of it.
+    /// Reads the cluster's pods, claims and backups, and the status of each node.
     pub async fn all(
         scope: &Scope,
         cluster: CretoCluster,
@@ -133,16 +134,19 @@ impl Snapshot {
     ) -> Self {
         let name = cluster.name_any();
         let mut snapshot = Self::from_resource(scope, cluster, operators, now);
+
         let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={name}"));
         let nodes = ListParams::default().labels(&format!("{CLUSTER}={name},{NAME}={NODE}"));
-        let (pods, claims, backups) =
-            (scope.api::<Pod>(), scope.api::<PersistentVolumeClaim>(), scope.api::<CretoBackup>());
+        let pods = scope.api::<Pod>();
+        let claims = scope.api::<PersistentVolumeClaim>();
+        let backups = scope.api::<CretoBackup>();
         let everything = ListParams::default();
         let (pods, claims, backups) = tokio::join!(
             limited("listing pods", pods.list(&of_cluster)),
             limited("listing volume claims", claims.list(&nodes)),
             limited("listing CretoBackups", backups.list(&everything)),
         );
+
         let text = |error: Error| error.to_string();
         snapshot.pods = pods.map_err(text).map(|pods| {
             let is_node = |pod: &Pod| pod.labels().get(NAME).is_some_and(|name| name == NODE);
@@ -157,53 +161,55 @@ impl Snapshot {
             backups.sort_by_key(|backup| backup.creation_timestamp().map(|time| time.0));
             backups
         });
+
         let names: Vec<String> =
             snapshot.pods.iter().flat_map(|pods| pods.keys().cloned()).collect();
         let reports = join_all(names.iter().map(|pod| fetch_report(scope, pod))).await;
         let volumes = reports.iter().flatten().filter_map(|report| report.storage);
         snapshot.used_bytes = volumes.map(|volume| volume.used_bytes).collect();
-        let answers = reports.into_iter().map(|report| Ok(report?.status));
-        snapshot.node_statuses = names.into_iter().zip(answers).collect();
+        let statuses = reports.into_iter().map(|report| Ok(report?.status));
+        snapshot.node_statuses = names.into_iter().zip(statuses).collect();
         snapshot
     }
 }
 
-/// Everything about the cluster `name`.
+/// Reads everything about the cluster `name`.
 pub async fn observe(scope: &Scope, name: &str) -> Result<Snapshot, Error> {
     let now = scope.now().await?;
     let (cluster, operators) = tokio::join!(scope.cluster(name), operators(scope));
     Ok(Snapshot::all(scope, cluster?, &operators, now).await)
 }
 
-/// A node's account of itself.
+/// Fetches the status that a node reports about itself.
 async fn fetch_report(scope: &Scope, pod: &str) -> ReadResult<NodeReport> {
     let text = from_port(scope, pod, 8080, "/v1/status").await?;
     serde_json::from_str(&text).map_err(|error| format!("its response is not a status: {error}"))
 }
 
-/// The answer of a pod's port at `path`. As with `kubectl port-forward`, the connection begins
+/// Gets `path` from a pod's port. As with `kubectl port-forward`, the connection begins
 /// inside the pod, where no NetworkPolicy applies.
 pub async fn from_port(scope: &Scope, pod: &str, port: u16, path: &str) -> ReadResult<String> {
-    let answer = async {
+    let response = async {
         let forwarding = scope.api::<Pod>().portforward(pod, &[port]).await;
         let mut forwarder = forwarding.map_err(|error| api_message(&error))?;
-        let (Some(stream), Some(refusal)) =
+        let (Some(stream), Some(forward_error)) =
             (forwarder.take_stream(port), forwarder.take_error(port))
         else {
             return Err(format!("port {port} was not forwarded"));
         };
         tokio::select! {
-            // A refusal comes before the end of the stream, and says why.
+            // An error comes before the end of the stream, and says why.
             biased;
-            Some(why) = refusal => Err(why),
-            answer = get(stream, path) => answer.map_err(|error| error.to_string()),
+            Some(reason) = forward_error => Err(reason),
+            response = get(stream, path) => response.map_err(|error| error.to_string()),
         }
     };
-    let late = |_| Err(format!("port {port} did not respond within {} s", NODE_LIMIT.as_secs()));
-    tokio::time::timeout(NODE_LIMIT, answer).await.unwrap_or_else(late)
+    let timed_out =
+        |_| Err(format!("port {port} did not respond within {} s", NODE_TIMEOUT.as_secs()));
+    tokio::time::timeout(NODE_TIMEOUT, response).await.unwrap_or_else(timed_out)
 }
 
-/// The answer to an HTTP request on `stream`.
+/// Sends an HTTP GET on `stream`, and returns the body.
 async fn get(stream: DuplexStream, path: &str) -> Result<String, Box<dyn std::error::Error>> {
     let request = Request::get(path).header(HOST, "localhost").body(Empty::<Bytes>::new())?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -217,7 +223,7 @@ async fn get(stream: DuplexStream, path: &str) -> Result<String, Box<dyn std::er
     Ok(String::from_utf8(body.into())?)
 }
 
-/// The operators of this Kubernetes, and whether they act.
+/// Lists the operators of this Kubernetes cluster, each with its lease.
 pub async fn operators(scope: &Scope) -> ReadResult<Vec<Operator>> {
     // A tenant's roles end at its namespace, which is no fault.
     let explained = |error: Error| {
@@ -231,11 +237,13 @@ pub async fn operators(scope: &Scope) -> ReadResult<Vec<Operator>> {
     let of_operators = ListParams::default().labels(OPERATOR);
     let pods = limited("listing the pods of operators", pods.list(&of_operators)).await;
     let pods = pods.map_err(explained)?.items;
+
     let mut found = BTreeMap::new();
     for pod in &pods {
         let version = pod.labels().get("app.kubernetes.io/version").cloned();
         found.insert(pod.namespace().unwrap_or_default(), (watches(pod), version));
     }
+
     let leases = found.into_iter().map(|(namespace, (watches, version))| async move {
         let api = Api::<Lease>::namespaced(scope.client.clone(), &namespace);
         let lease = limited("reading the operator's lease", api.get_opt(LEASE)).await;
@@ -248,7 +256,7 @@ pub async fn operators(scope: &Scope) -> ReadResult<Vec<Operator>> {
     join_all(leases).await.into_iter().collect()
 }
 
-/// The namespaces that an operator's pod looks after, unless it looks after all.
+/// Returns the namespaces that an operator's pod watches, or none if it watches all.
 fn watches(pod: &Pod) -> Vec<String> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let variables = containers.flat_map(|container| container.env.iter().flatten());
@@ -258,11 +266,12 @@ fn watches(pod: &Pod) -> Vec<String> {
     named.filter(|name| !name.is_empty()).map(Into::into).collect()
 }
 
-/// The operator that looks after `namespace`: one that does not look after all comes first.
+/// Returns the operator of `namespace`. One that names it is preferred to one that watches all.
 fn operator_of(operators: &ReadResult<Vec<Operator>>, namespace: &str) -> ReadResult<Operator> {
     let operators = operators.as_ref().map_err(Clone::clone)?;
-    let own = operators.iter().find(|one| one.watches.iter().any(|name| name == namespace));
-    own.or_else(|| operators.iter().find(|one| one.watches.is_empty()))
+    let own =
+        operators.iter().find(|operator| operator.watches.iter().any(|name| name == namespace));
+    own.or_else(|| operators.iter().find(|operator| operator.watches.is_empty()))
         .cloned()
         .ok_or_else(|| format!("there is no operator pod for namespace {namespace}"))
 }
@@ -275,8 +284,8 @@ mod tests {
     use serde_json::json;
 
     /// The operator of `namespace`, which the chart told to look after these.
-    fn operator(namespace: &str, told: &str) -> Operator {
-        let env = json!([{ "name": "CRETO_WATCH_NAMESPACE", "value": told }]);
+    fn operator(namespace: &str, watched: &str) -> Operator {
+        let env = json!([{ "name": "CRETO_WATCH_NAMESPACE", "value": watched }]);
         let pod = json!({ "spec": { "containers": [{ "name": "operator", "env": env }] } });
         let watches = watches(&serde_json::from_value(pod).unwrap());
         Operator {
@@ -298,7 +307,7 @@ mod tests {
         }
         assert_eq!(operator_of(&both, "default"), Ok(all));
         let none = operator_of(&Ok(vec![some]), "default");
-        assert!(none.is_err_and(|why| why.contains("namespace default")));
+        assert!(none.is_err_and(|reason| reason.contains("namespace default")));
         assert_eq!(operator_of(&Err("forbidden".into()), "team"), Err("forbidden".into()));
     }
 }

@@ -1,6 +1,7 @@
-//! Whether the validators that are left could still decide.
+//! Whether the validators that are left are still a quorum, enough to decide on new records.
 //!
-//! The size of a quorum depends on the chain's protocol, so it is read from the status or the nodes,
+//! `status` and `restore --lost-quorum` use this to tell whether a chain has to be replaced. The
+//! size of a quorum depends on the chain's protocol, so it is read from the status or the nodes,
 //! and never computed from the number of validators.
 
 use crate::snapshot::Snapshot;

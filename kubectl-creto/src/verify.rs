@@ -1,7 +1,7 @@
-//! `kubectl creto verify`: what the file of a backup proves, by its own signatures.
+//! `kubectl creto verify`: checks the file of a backup by its own signatures.
 //!
-//! The rule: all trust comes from the genesis or the chain id that the caller names. With files alone
-//! no server is asked.
+//! Invariant: all trust comes from the genesis (the signed document that founds a chain) or the
+//! chain id that the caller names. No server is contacted unless `--cluster` is given.
 
 use crate::{
     access::{Access, Scope, limited},
@@ -36,7 +36,7 @@ pub struct Verify {
 /// Says what the backup proves.
 pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
     let path = &args.file;
-    let unproven = |why: String| Error::Unproven { path: path.clone(), why };
+    let unproven = |reason: String| Error::Unproven { path: path.clone(), why: reason };
     let name = path.to_string_lossy();
     if ![".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
         return Err(Error::NotABackup(path.clone()));
@@ -62,7 +62,7 @@ pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
     ))
 }
 
-/// The genesis of a living chain, as its CretoCluster keeps it.
+/// Reads the genesis of a running chain from its CretoCluster's ConfigMap.
 pub async fn of_cluster(scope: &Scope, cluster: &str) -> Result<Vec<u8>, Error> {
     let name = format!("{cluster}-genesis");
     let api = scope.api::<ConfigMap>();

@@ -1,5 +1,7 @@
-//! The program as kubectl starts it, against an API server that answers as a real one did and notes
-//! what it was asked for.
+//! Runs the plugin's binary as kubectl does, against a fake API server.
+//!
+//! The server responds with objects that were captured from a real cluster, and records every
+//! write. A test edits those objects, runs a command, and checks its output and its writes.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -208,7 +210,7 @@ async fn forward(
             socket.send(message(channel, &port.to_le_bytes())).await.unwrap();
         }
         let asked = socket.next().await.unwrap().unwrap();
-        let answer = match server.of_port(&pod, port, asked.to_text().unwrap()) {
+        let reply = match server.of_port(&pod, port, asked.to_text().unwrap()) {
             Some(body) => {
                 let head = format!(
                     "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
@@ -218,7 +220,7 @@ async fn forward(
             }
             None => message(1, b"connection refused"),
         };
-        socket.send(answer).await.unwrap();
+        socket.send(reply).await.unwrap();
         while let Some(Ok(_)) = socket.next().await {}
     });
     let mut response = create_response_with_body(&request, Body::empty).unwrap();
@@ -232,7 +234,7 @@ fn jiff_now() -> String {
     k8s_openapi::jiff::Timestamp::try_from(SystemTime::now()).unwrap().to_string()
 }
 
-async fn answer(
+async fn respond(
     State(server): State<Arc<Server>>,
     method: Method,
     uri: Uri,
@@ -240,7 +242,7 @@ async fn answer(
     body: Bytes,
 ) -> Response {
     let path = uri.path();
-    let refusal = |code: StatusCode, message: &str| {
+    let error_response = |code: StatusCode, message: &str| {
         let status = json!({
             "kind": "Status", "status": "Failure", "code": code.as_u16(), "message": message,
             "reason": code.canonical_reason().unwrap().replace(' ', ""),
@@ -250,18 +252,18 @@ async fn answer(
     let is_tenant = headers.get("impersonate-user").is_some_and(|user| user == "tenant")
         && headers.get("impersonate-group").is_some_and(|group| group == "team");
     if is_tenant && path == "/api/v1/pods" {
-        return refusal(StatusCode::FORBIDDEN, "pods is forbidden");
+        return error_response(StatusCode::FORBIDDEN, "pods is forbidden");
     }
     if method == Method::GET {
         if path.contains("/cretobackups/") && !server.failed.swap(true, Ordering::Relaxed) {
-            return refusal(StatusCode::INTERNAL_SERVER_ERROR, "etcdserver: leader changed");
+            return error_response(StatusCode::INTERNAL_SERVER_ERROR, "etcdserver: leader changed");
         }
         let accept =
             headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
         let containers = server.parts["pods"][0]["spec"]["containers"].as_array();
         let several = containers.is_some_and(|containers| containers.len() > 1);
         if path.ends_with("/log") && several && !uri.to_string().contains("container=node") {
-            return refusal(StatusCode::BAD_REQUEST, "a container name must be specified");
+            return error_response(StatusCode::BAD_REQUEST, "a container name must be specified");
         }
         let is_whole_cluster = path == PODS && !uri.to_string().contains("cretoai-node");
         if let Some(other) = server.parts.get("otherPod").filter(|_| is_whole_cluster) {
@@ -269,12 +271,15 @@ async fn answer(
             return Json(json!({ "metadata": {}, "items": items })).into_response();
         }
         let found = server.read(path, accept);
-        return found.unwrap_or_else(|| refusal(StatusCode::NOT_FOUND, "not found"));
+        return found.unwrap_or_else(|| error_response(StatusCode::NOT_FOUND, "not found"));
     }
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     server.writes.lock().unwrap().push((method.clone(), uri.to_string(), body.clone()));
     if server.kept.is_some_and(|pod| path.ends_with(&format!("{pod}/eviction"))) {
-        return refusal(StatusCode::TOO_MANY_REQUESTS, "it would violate the disruption budget");
+        return error_response(
+            StatusCode::TOO_MANY_REQUESTS,
+            "it would violate the disruption budget",
+        );
     }
     match method {
         Method::PATCH if path.starts_with("/api/v1/") => {
@@ -292,10 +297,10 @@ async fn answer(
     }
 }
 
-/// A server, and a folder with the way to it.
+/// A fake API server, and a directory with a kubeconfig for it.
 struct World {
     server: Arc<Server>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl World {
@@ -313,18 +318,18 @@ impl World {
         let address = listener.local_addr().unwrap();
         let router = Router::new()
             .route(&format!("{PODS}/{{pod}}/portforward"), get(forward))
-            .fallback(answer)
+            .fallback(respond)
             .with_state(Arc::clone(&server));
         tokio::spawn(async move { axum::serve(listener, router).await });
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "here",
             "clusters": [{ "name": "here", "cluster": { "server": format!("http://{address}") } }],
             "users": [{ "name": "here", "user": {} }],
             "contexts": [{ "name": "here", "context": { "cluster": "here", "user": "here", "namespace": "team" } }],
         });
-        std::fs::write(folder.path().join("config"), config.to_string()).unwrap();
-        Self { server, folder }
+        std::fs::write(directory.path().join("config"), config.to_string()).unwrap();
+        Self { server, directory }
     }
 
     async fn run(&self, arguments: &[&str]) -> Output {
@@ -341,8 +346,8 @@ impl World {
             }
         }
         command.envs(variables.iter().copied());
-        command.args(arguments).current_dir(self.folder.path());
-        command.env("KUBECONFIG", self.folder.path().join("config"));
+        command.args(arguments).current_dir(self.directory.path());
+        command.env("KUBECONFIG", self.directory.path().join("config"));
         command.stdin(std::process::Stdio::null()).output().await.unwrap()
     }
 
@@ -372,8 +377,8 @@ async fn whole() -> World {
 
 /// Gives the cluster a place for backups.
 fn with_backups(parts: &mut Value) {
-    let place = json!({ "s3": { "bucket": "chains", "credentialsSecret": "s" } });
-    parts["cluster"]["spec"]["backup"] = json!({ "destination": place });
+    let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "s" } });
+    parts["cluster"]["spec"]["backup"] = json!({ "destination": destination });
 }
 
 #[tokio::test]
@@ -438,9 +443,9 @@ async fn status_and_logs_are_read_and_nothing_is_written() {
         assert!(page.contains(part), "{part} is missing: {page}");
     }
     assert!(!page.contains('\x1b'), "colours, and nobody sees them");
-    let account: Value =
+    let report: Value =
         serde_json::from_str(&world.done(&["status", "prod", "-o", "json"]).await).unwrap();
-    assert_eq!((&account["quorum"]["mayFail"], &account["unknown"]), (&json!(1), &json!([])));
+    assert_eq!((&report["quorum"]["mayFail"], &report["unknown"]), (&json!(1), &json!([])));
     let logs = world.done(&["logs", "prod"]).await;
     let pods: Vec<&str> = logs.lines().map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!(pods, ["prod-3", "prod-2", "prod-1", "prod-0"], "by time");
@@ -459,10 +464,10 @@ async fn logs_include_the_pods_that_are_no_validators() {
 #[tokio::test]
 async fn logs_are_read_beside_the_containers_of_a_service_mesh() {
     // Not every webhook tells kubectl which container people mean.
-    for told in [json!({ "kubectl.kubernetes.io/default-container": "node" }), json!({})] {
+    for annotations in [json!({ "kubectl.kubernetes.io/default-container": "node" }), json!({})] {
         let meshed = |parts: &mut Value| {
             for pod in parts["pods"].as_array_mut().unwrap() {
-                pod["metadata"]["annotations"] = told.clone();
+                pod["metadata"]["annotations"] = annotations.clone();
                 pod["spec"]["containers"] = json!([{ "name": "mesh-proxy" }, { "name": "node" }]);
             }
         };
@@ -487,8 +492,8 @@ async fn a_cluster_that_cannot_be_read_costs_only_itself() {
         parts["clusters"] = json!([newer, parts["cluster"]]);
     };
     let output = World::new(None, with_newer).await.run(&["status", "-A"]).await;
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(told.contains("CretoCluster newer") && told.contains("notice"), "{told}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(printed.contains("CretoCluster newer") && printed.contains("notice"), "{printed}");
     assert!(String::from_utf8_lossy(&output.stdout).starts_with("prod in namespace team"));
 }
 
@@ -496,22 +501,25 @@ async fn a_cluster_that_cannot_be_read_costs_only_itself() {
 async fn a_kubernetes_cluster_without_the_definitions_is_told_as_such() {
     let world = World::new(None, |parts| parts["cluster"] = Value::Null).await;
     for arguments in [&["status"][..], &["status", "-A"], &["status", "prod"], &["logs", "prod"]] {
-        let told = world.refused(arguments).await;
-        assert!(told.contains("creto-crds") && told.contains("--context"), "{arguments:?}: {told}");
+        let printed = world.refused(arguments).await;
+        assert!(
+            printed.contains("creto-crds") && printed.contains("--context"),
+            "{arguments:?}: {printed}"
+        );
     }
 }
 
 #[tokio::test]
 async fn the_logs_of_a_pod_that_does_not_exist_are_refused() {
-    let told = whole().await.refused(&["logs", "prod", "prod-1", "prod-9"]).await;
-    assert!(told.contains("prod-9"), "{told}");
+    let printed = whole().await.refused(&["logs", "prod", "prod-1", "prod-9"]).await;
+    assert!(printed.contains("prod-9"), "{printed}");
 }
 
 #[tokio::test]
 async fn a_report_has_everything_but_secrets() {
     let world = whole().await;
     world.done(&["report", "prod", "--file", "report.tar.gz"]).await;
-    let path: PathBuf = world.folder.path().join("report.tar.gz");
+    let path: PathBuf = world.directory.path().join("report.tar.gz");
     let file = flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap());
     let (mut names, mut all) = (String::new(), String::new());
     for entry in tar::Archive::new(file).entries().unwrap() {
@@ -531,8 +539,10 @@ async fn a_report_has_everything_but_secrets() {
 #[tokio::test]
 async fn a_restart_is_an_eviction_of_this_very_pod() {
     let world = whole().await;
-    let told = world.done(&["restart", "prod-1"]).await;
-    assert!(told.contains("pod/prod-1 evicted") && told.contains("kubectl creto status prod"));
+    let printed = world.done(&["restart", "prod-1"]).await;
+    assert!(
+        printed.contains("pod/prod-1 evicted") && printed.contains("kubectl creto status prod")
+    );
     let writes = world.writes();
     let [(method, path, body)] = writes.as_slice() else { panic!("{writes:?}") };
     assert_eq!(
@@ -548,17 +558,17 @@ async fn a_restart_is_an_eviction_of_this_very_pod() {
 async fn a_restart_that_may_pause_the_chain_needs_force_and_a_yes() {
     // The budget keeps the pod.
     let world = World::new(Some("prod-1"), |_| {}).await;
-    let told = world.refused(&["restart", "prod-1"]).await;
-    assert!(told.contains("disruption budget") && told.contains("--force"), "{told}");
+    let printed = world.refused(&["restart", "prod-1"]).await;
+    assert!(printed.contains("disruption budget") && printed.contains("--force"), "{printed}");
     // One validator is away: the API server is not even asked.
     let away = |parts: &mut Value| {
         parts["pods"].as_array_mut().unwrap().pop();
     };
     let world = World::new(None, away).await;
-    let told = world.refused(&["restart", "prod-1"]).await;
-    assert!(told.contains("bring back prod-3") && told.contains("--force"), "{told}");
-    let told = world.refused(&["restart", "prod-1", "--force"]).await;
-    assert!(told.contains("--yes"), "{told}");
+    let printed = world.refused(&["restart", "prod-1"]).await;
+    assert!(printed.contains("bring back prod-3") && printed.contains("--force"), "{printed}");
+    let printed = world.refused(&["restart", "prod-1", "--force"]).await;
+    assert!(printed.contains("--yes"), "{printed}");
     assert_eq!(world.writes(), []);
     world.done(&["restart", "prod-1", "--force", "--yes"]).await;
     let writes = world.writes();
@@ -580,8 +590,8 @@ async fn a_rotation_sets_the_time_and_the_pods() {
         let rotation = &body["spec"]["keys"]["rotation"];
         assert!(rotation["requestedAt"].is_string() && rotation["pods"] == pods, "{body}");
     }
-    let told = world.refused(&["rotate", "prod", "prod-9"]).await;
-    assert!(told.contains("prod-9"), "{told}");
+    let printed = world.refused(&["rotate", "prod", "prod-9"]).await;
+    assert!(printed.contains("prod-9"), "{printed}");
 }
 
 #[tokio::test]
@@ -609,7 +619,7 @@ async fn proxy_variables_do_not_divert_a_server_in_no_proxy() {
     let url = format!("http://localhost:{}", proxy.local_addr().unwrap().port());
     for listed in ["127.0.0.1", "127.0.0.0/8,,<local>,"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-creto"));
-        command.args(["rotate", "prod"]).env("KUBECONFIG", world.folder.path().join("config"));
+        command.args(["rotate", "prod"]).env("KUBECONFIG", world.directory.path().join("config"));
         let output =
             command.env("HTTPS_PROXY", &url).env("NO_PROXY", listed).output().await.unwrap();
         assert!(output.status.success(), "{listed}: {output:?}");
@@ -634,8 +644,8 @@ async fn a_higher_protocol_version_is_asked_for_after_a_warning() {
 
 #[tokio::test]
 async fn a_ceremony_exchanges_files_and_approves_a_chain() {
-    let told = whole().await.refused(&["ceremony", "prod", "."]).await;
-    assert!(told.contains("spec.members"), "{told}");
+    let printed = whole().await.refused(&["ceremony", "prod", "."]).await;
+    assert!(printed.contains("spec.members"), "{printed}");
     let several = |parts: &mut Value| {
         parts["cluster"]["spec"]["members"] = json!({ "chain": "trade" });
         parts["files"] = json!({ "bob.offer": "old" });
@@ -647,9 +657,9 @@ async fn a_ceremony_exchanges_files_and_approves_a_chain() {
         parts["files"]["prod.offer"] = json!("ours");
     };
     let world = World::new(None, offered).await;
-    std::fs::write(world.folder.path().join("bob.offer"), "new").unwrap();
+    std::fs::write(world.directory.path().join("bob.offer"), "new").unwrap();
     world.done(&["ceremony", "prod", ".", "--sign", "5a"]).await;
-    let ours = std::fs::read_to_string(world.folder.path().join("prod.offer")).unwrap();
+    let ours = std::fs::read_to_string(world.directory.path().join("prod.offer")).unwrap();
     assert_eq!(ours, "ours");
     let writes = world.writes();
     let [(_, cluster, approved), (_, map, files)] = writes.as_slice() else { panic!("{writes:?}") };
@@ -658,7 +668,7 @@ async fn a_ceremony_exchanges_files_and_approves_a_chain() {
     assert_eq!(*files, json!({ "data": { "bob.offer": "new" } }));
 
     // Whoever joins the living chain finds its genesis in the folder.
-    let genesis = std::fs::read_to_string(world.folder.path().join("prod.genesis")).unwrap();
+    let genesis = std::fs::read_to_string(world.directory.path().join("prod.genesis")).unwrap();
     assert_eq!(genesis, "Z2Vu");
     world.done(&["ceremony", "prod", ".", "--admit", "6b"]).await;
     world.done(&["ceremony", "prod", ".", "--expel", "dave"]).await;
@@ -687,10 +697,10 @@ async fn the_offer_of_another_owner_with_the_same_name_is_not_overwritten() {
         parts["files"] = json!({ "prod.offer": offer(1) });
     };
     let world = World::new(None, several).await;
-    let file = world.folder.path().join("prod.offer");
+    let file = world.directory.path().join("prod.offer");
     std::fs::write(&file, offer(2)).unwrap();
-    let told = world.refused(&["ceremony", "prod", "."]).await;
-    assert!(told.contains("prod.offer") && told.contains("another name"), "{told}");
+    let printed = world.refused(&["ceremony", "prod", "."]).await;
+    assert!(printed.contains("prod.offer") && printed.contains("another name"), "{printed}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), offer(2));
     assert_eq!(world.writes(), []);
     // An owner's older offer has the same admin key, and goes.
@@ -701,24 +711,24 @@ async fn the_offer_of_another_owner_with_the_same_name_is_not_overwritten() {
 
 #[tokio::test]
 async fn only_an_owner_who_joins_takes_the_genesis_of_the_chain() {
-    for (born, taken) in [
+    for (bootstrapped, accepted) in [
         (false, json!({ "bob.genesis": "Z2Vu", "bob.offer": "his" })),
         (true, json!({ "bob.offer": "his" })),
     ] {
         let several = |parts: &mut Value| {
             parts["cluster"]["spec"]["members"] = json!({ "chain": "trade" });
-            parts["cluster"]["status"]["bootstrapped"] = json!(born);
+            parts["cluster"]["status"]["bootstrapped"] = json!(bootstrapped);
             parts["files"] = json!({ "prod.offer": "ours" });
         };
         let world = World::new(None, several).await;
         for (file, text) in [("bob.offer", "his"), ("bob.genesis", "Z2Vu")] {
-            std::fs::write(world.folder.path().join(file), text).unwrap();
+            std::fs::write(world.directory.path().join(file), text).unwrap();
         }
         world.done(&["ceremony", "prod", "."]).await;
         let writes = world.writes();
         let [(_, _, files)] = writes.as_slice() else { panic!("{writes:?}") };
-        assert_eq!(*files, json!({ "data": taken }));
-        assert!(!world.folder.path().join("prod.genesis").exists(), "one copy is enough");
+        assert_eq!(*files, json!({ "data": accepted }));
+        assert!(!world.directory.path().join("prod.genesis").exists(), "one copy is enough");
     }
 }
 
@@ -735,14 +745,14 @@ async fn a_validator_is_replaced_with_its_volume_if_the_others_can_decide_it() {
         parts["pods"].as_array_mut().unwrap().pop();
     };
     let world = World::new(None, away).await;
-    let told = world.refused(&["replace", "prod-1", "--yes"]).await;
-    assert!(told.contains("the others have to decide it"), "{told}");
+    let printed = world.refused(&["replace", "prod-1", "--yes"]).await;
+    assert!(printed.contains("the others have to decide it"), "{printed}");
     assert_eq!(world.writes(), []);
     let shared = |parts: &mut Value| {
         parts["cluster"]["spec"]["members"] = json!({ "chain": "trade" });
     };
-    let told = World::new(None, shared).await.refused(&["replace", "prod-1"]).await;
-    assert!(told.contains("other owners have to sign"), "{told}");
+    let printed = World::new(None, shared).await.refused(&["replace", "prod-1"]).await;
+    assert!(printed.contains("other owners have to sign"), "{printed}");
 }
 
 #[tokio::test]
@@ -755,10 +765,10 @@ async fn an_order_for_a_paused_cluster_says_that_it_waits() {
     for arguments in [&["rotate", "prod"][..], &["replace", "prod-1", "--yes"], &["backup", "prod"]]
     {
         let output = world.run(arguments).await;
-        let told = String::from_utf8_lossy(&output.stderr);
+        let printed = String::from_utf8_lossy(&output.stderr);
         assert!(
-            output.status.success() && told.contains("prod is paused"),
-            "{arguments:?}: {told}"
+            output.status.success() && printed.contains("prod is paused"),
+            "{arguments:?}: {printed}"
         );
     }
 }
@@ -775,8 +785,8 @@ async fn a_backup_is_a_resource_and_needs_a_place() {
     world.done(&[restore.as_slice(), &["--time", time]].concat()).await;
     world.refused(&[restore.as_slice(), &["--time", time, "--sequence", "9"]].concat()).await;
     let gone = ["restore", "new", "--from", "an-id", "--chain-id", chain, "--like", "gone"];
-    let told = world.refused(&gone).await;
-    assert!(told.contains("no CretoCluster gone") && told.contains("--like"), "{told}");
+    let printed = world.refused(&gone).await;
+    assert!(printed.contains("no CretoCluster gone") && printed.contains("--like"), "{printed}");
     let writes = world.writes();
     let [(_, _, backup), (_, _, new), (_, _, past)] = writes.as_slice() else {
         panic!("{writes:?}")
@@ -826,9 +836,11 @@ async fn restore_checks_the_bucket_and_then_creates_the_namespace_and_the_secret
         let output = world.run_with(&[&["restore", "new"], &flags[..]].concat(), keys).await;
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     };
-    for (keys, why) in [(&keys[..1], "AWS_SECRET_ACCESS_KEY"), (&keys, "no verified backup")] {
+    for (keys, expected_reason) in
+        [(&keys[..1], "AWS_SECRET_ACCESS_KEY"), (&keys, "no verified backup")]
+    {
         let (is_done, message) = restore("s3://empty", keys).await;
-        assert!(!is_done && message.contains(why), "{message}");
+        assert!(!is_done && message.contains(expected_reason), "{message}");
     }
     assert!(world.writes().is_empty());
 
@@ -862,7 +874,7 @@ async fn bucket_without_local_credentials_is_read_in_a_pod_with_the_destinations
     parts["cluster"] = Value::Null;
     parts.as_object_mut().unwrap().remove("account");
     let lost = World::new(None, |own| *own = parts).await;
-    let file = format!("--recovery-file={}/prod.recovery.age", world.folder.path().display());
+    let file = format!("--recovery-file={}/prod.recovery.age", world.directory.path().display());
     let output = lost.run_with(&["restore", &file], &passphrase).await;
     // Only the pod can have told that the bucket is empty.
     assert!(String::from_utf8_lossy(&output.stderr).contains("no verified backup"), "{output:?}");
@@ -959,7 +971,7 @@ async fn forced_recovery_file_keeps_the_old_one_and_warns_of_a_weak_passphrase()
         parts["cluster"]["spec"]["backup"] = json!({ "destination": destination });
     })
     .await;
-    let path = |suffix| world.folder.path().join(format!("prod.recovery.age{suffix}"));
+    let path = |suffix| world.directory.path().join(format!("prod.recovery.age{suffix}"));
     std::fs::write(path(""), "old").unwrap();
     std::fs::write(path(".1"), "older").unwrap();
     let passphrase = [("CRETO_RECOVERY_PASSPHRASE", "x")];
@@ -1025,7 +1037,7 @@ fn set_condition(parts: &mut Value, [kind, status, reason, message]: [&str; 4]) 
 
 #[tokio::test]
 async fn first_step_follows_the_cause() {
-    let refused = |why: &str| format!("applying an object: the API server refuses: {why}");
+    let refused = |cause: &str| format!("applying an object: the API server refuses: {cause}");
     let (backup, failed) = (["BackupHealthy", "False"], "ReconcileFailed");
     let taint = cretoai_crds::conditions::out_of_service_command("host-a");
     for ([kind, status], reason, message, expected) in [

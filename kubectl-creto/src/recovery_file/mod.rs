@@ -1,5 +1,9 @@
 //! The recovery file: all that a restore needs besides the bucket, as JSON that is encrypted with a
 //! passphrase in the age format.
+//!
+//! `kubectl creto recovery-file` writes it, and `restore --recovery-file` reads it. It holds the
+//! spec, the objects that the spec refers to, the genesis (the signed document that founds the
+//! chain) and the admin key (which signs changes of the validators).
 
 mod save;
 
@@ -94,8 +98,8 @@ impl Manifest {
     }
 }
 
-pub fn failed(why: impl Display) -> Error {
-    Error::Recovery(why.to_string())
+pub fn failed(reason: impl Display) -> Error {
+    Error::Recovery(reason.to_string())
 }
 
 fn passphrase(confirm: bool) -> Result<SecretString, Error> {
@@ -159,22 +163,28 @@ impl RecoveryFile {
         Ok(file)
     }
 
-    /// As [`Self::collect`], for a chain whose genesis may be deleted already. A restore takes the
-    /// genesis from the bucket.
+    /// Reads the objects that `cluster` depends on, even if its genesis is deleted already. A
+    /// restore takes the genesis from the bucket.
     pub async fn collect_remains(scope: &Scope, cluster: CretoCluster) -> Result<Self, Error> {
-        let (name, manifest) = (cluster.name_any(), Manifest::of(&cluster));
+        let name = cluster.name_any();
+        let manifest = Manifest::of(&cluster);
         let CretoCluster { spec, status, .. } = cluster;
         let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
         let is_upgraded = status.as_ref().is_some_and(|status| status.safeguards.is_some());
         let chain_id = status.and_then(|status| status.chain_id);
         let chain_id = chain_id
             .ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
+
         let references = References::of(&name, &spec);
         let history = backup.continuous.as_ref().and_then(|continuous| continuous.history.as_ref());
         let reader = history.and_then(|history| history.service_account_name.clone());
-        let accounts = reader.into_iter().chain(backup.destination.service_account_name.clone());
-        let (secrets, admin_key) = (scope.api(), format!("{name}-admin-key"));
-        let (config_maps, genesis) = (scope.api(), format!("{name}-genesis"));
+        let service_account_names =
+            reader.into_iter().chain(backup.destination.service_account_name.clone());
+        let secrets = scope.api();
+        let admin_key = format!("{name}-admin-key");
+        let config_maps = scope.api();
+        let genesis = format!("{name}-genesis");
+
         let mut names = references.secrets;
         names.insert(list_secret(&name));
         // People save a file just before they upgrade the operator, when only tokens had a seed.
@@ -182,6 +192,7 @@ impl RecoveryFile {
             names.remove(&seed_secret(&name));
             names.remove(&list_secret(&name));
         }
+
         let named: Vec<Secret> = fetch(scope, names).await?;
         Ok(Self {
             version: VERSION,
@@ -189,7 +200,7 @@ impl RecoveryFile {
             chain_id,
             secrets: named.iter().map(with_next_key).collect(),
             config_maps: fetch(scope, references.config_maps).await?,
-            service_accounts: fetch(scope, BTreeSet::from_iter(accounts)).await?,
+            service_accounts: fetch(scope, BTreeSet::from_iter(service_account_names)).await?,
             genesis: limited("reading the genesis", config_maps.get_opt(&genesis)).await?,
             admin_key: limited("reading the admin key", secrets.get_opt(&admin_key)).await?,
             name,
@@ -251,7 +262,8 @@ impl RecoveryFile {
             lost.push("backup destination".to_owned());
         }
         for secret in old.secrets.iter().chain(&old.admin_key) {
-            let (name, mut own) = (secret.name_any(), self.secrets.iter().chain(&self.admin_key));
+            let name = secret.name_any();
+            let mut own = self.secrets.iter().chain(&self.admin_key);
             if !own.any(|new| new.name_any() == name && new.data == secret.data) {
                 lost.push(format!("Secret {name}"));
             }
@@ -296,17 +308,19 @@ fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         content => content.map_err(Error::file(path))?,
     };
-    let why = match RecoveryFile::decrypt(path, &encrypted, passphrase).map(|old| new.lacks(&old)) {
-        Ok(lost) if lost.is_empty() => return Ok(()),
-        Ok(lost) => format!("the new one lacks its {}", lost.join(", ")),
-        Err(_) => "it cannot be read with this passphrase".to_owned(),
-    };
+    let reason =
+        match RecoveryFile::decrypt(path, &encrypted, passphrase).map(|old| new.lacks(&old)) {
+            Ok(lost) if lost.is_empty() => return Ok(()),
+            Ok(lost) => format!("the new one lacks its {}", lost.join(", ")),
+            Err(_) => "it cannot be read with this passphrase".to_owned(),
+        };
+
     let mut names = (1..=u32::MAX).map(|number| path.with_added_extension(number.to_string()));
     let kept = names.find(|name| name.symlink_metadata().is_err());
     let kept = kept.ok_or_else(|| failed("no name is free for the old recovery file"))?;
     write(&kept, &encrypted, false).map_err(Error::file(&kept))?;
     eprintln!(
-        "warning: the old file is kept as {}, because {why}; earlier backups may need it",
+        "warning: the old file is kept as {}, because {reason}; earlier backups may need it",
         kept.display()
     );
     Ok(())
@@ -334,9 +348,10 @@ impl RecoveryFile {
         replace: bool,
     ) -> Result<(), Error> {
         self.write(path, passphrase, replace)?;
+
         let metadata = json!({ "uid": uid, "annotations": { ANNOTATION: self.annotation()? } });
-        let (api, patch) =
-            (scope.api::<CretoCluster>(), Patch::Merge(json!({ "metadata": metadata })));
+        let api = scope.api::<CretoCluster>();
+        let patch = Patch::Merge(json!({ "metadata": metadata }));
         let parameters =
             PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..PatchParams::default() };
         limited("annotating the CretoCluster", api.patch(&self.name, &parameters, &patch)).await?;
@@ -388,7 +403,8 @@ mod tests {
             ("/adminKey", json!(null), "right", true),
         ] {
             let directory = tempfile::tempdir().unwrap();
-            let (path, mut new) = (directory.path().join("prod.age"), old.clone());
+            let path = directory.path().join("prod.age");
+            let mut new = old.clone();
             *new.pointer_mut(pointer).unwrap() = value;
             std::fs::write(&path, &encrypted).unwrap();
             keep_old(&path, &serde_json::from_value(new).unwrap(), passphrase.into()).unwrap();

@@ -58,9 +58,10 @@ pub async fn save(scope: &Scope, args: &Save) -> Result<String, Error> {
     file.store(scope, uid, (&path, &passphrase), args.force).await?;
 
     // The next command is usually the first write. The file is good even if this wait fails.
-    if holds_writes && let Err(why) = wait(scope, name, async |cluster| Ok(unready(cluster))).await
+    if holds_writes
+        && let Err(reason) = wait(scope, name, async |cluster| Ok(unready(cluster))).await
     {
-        eprintln!("warning: the ledger does not accept writes yet: {why}");
+        eprintln!("warning: the ledger does not accept writes yet: {reason}");
     }
     Ok(format!(
         "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
@@ -69,30 +70,30 @@ pub async fn save(scope: &Scope, args: &Save) -> Result<String, Error> {
     ))
 }
 
-/// Returns the cluster once `obstacle` finds none, and prints each obstacle meanwhile.
+/// Returns the cluster once `wait_reason` returns none, and prints each new reason meanwhile.
 async fn wait(
     scope: &Scope,
     name: &str,
-    obstacle: impl AsyncFn(&CretoCluster) -> Result<Option<String>, Error>,
+    wait_reason: impl AsyncFn(&CretoCluster) -> Result<Option<String>, Error>,
 ) -> Result<CretoCluster, Error> {
     let started = Instant::now();
     let mut shown = String::new();
     loop {
         let cluster = scope.cluster(name).await?;
-        let Some(obstacle) = obstacle(&cluster).await? else {
+        let Some(wait_reason) = wait_reason(&cluster).await? else {
             return Ok(cluster);
         };
-        if let Some(why) = needs_a_person(&cluster) {
-            return Err(failed(why));
+        if let Some(reason) = needs_a_person(&cluster) {
+            return Err(failed(reason));
         }
         if started.elapsed() > TIMEOUT {
             let status = format!("kubectl creto status {name}{}", scope.flags());
-            return Err(failed(format!("still waiting for {obstacle}; see `{status}`")));
+            return Err(failed(format!("still waiting for {wait_reason}; see `{status}`")));
         }
 
-        if obstacle != shown {
-            eprintln!("waiting for {obstacle}");
-            shown = obstacle;
+        if wait_reason != shown {
+            eprintln!("waiting for {wait_reason}");
+            shown = wait_reason;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

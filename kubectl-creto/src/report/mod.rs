@@ -1,7 +1,7 @@
-//! `kubectl creto report`: one archive with all that somebody needs who has to help from afar.
+//! `kubectl creto report`: writes a support bundle, an archive for somebody who helps remotely.
 //!
-//! The rule: it holds no secret ([`redact`]), and what could not be read stands in it with the
-//! reason, so that nothing is taken for well because it is missing.
+//! Invariant: the bundle holds no secret ([`redact`]). It lists whatever could not be read, with
+//! the reason, so that a missing part is not mistaken for a healthy one.
 
 mod redact;
 
@@ -40,9 +40,9 @@ use std::{
 };
 
 /// The newest lines of each log that are taken along.
-const LINES: i64 = 20_000;
+const MAX_LOG_LINES: i64 = 20_000;
 /// The most bytes of one file. What is beyond them is cut off at the beginning.
-const LARGEST: usize = 16 << 20;
+const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Where the archive goes.
 #[derive(clap::Args, Clone, Debug)]
@@ -64,7 +64,7 @@ struct Bundle {
 
 impl Bundle {
     fn text(&mut self, name: &str, text: &str) {
-        let text = self.redactor.text(tail(text, LARGEST));
+        let text = self.redactor.text(tail(text, MAX_FILE_BYTES));
         self.files.push((name.into(), text.into_bytes()));
     }
 
@@ -81,8 +81,8 @@ impl Bundle {
         Ok(())
     }
 
-    fn read<T>(&mut self, what: &str, answer: Result<T, impl std::fmt::Display>) -> Option<T> {
-        match answer {
+    fn read<T>(&mut self, what: &str, response: Result<T, impl std::fmt::Display>) -> Option<T> {
+        match response {
             Ok(value) => Some(value),
             Err(error) => {
                 self.missing.push(format!("{what}: {error}"));
@@ -92,14 +92,14 @@ impl Bundle {
     }
 }
 
-/// The last bytes of a text, from the beginning of a line on.
-fn tail(text: &str, most: usize) -> &str {
-    if text.len() <= most {
+/// Returns the last bytes of a text, from the beginning of a line on.
+fn tail(text: &str, max_bytes: usize) -> &str {
+    if text.len() <= max_bytes {
         return text;
     }
-    let end = text.as_bytes().get(text.len() - most..).unwrap_or_default();
-    let line = end.iter().position(|byte| *byte == b'\n').map_or(most, |at| at + 1);
-    text.get(text.len() - most + line..).unwrap_or_default()
+    let end = text.as_bytes().get(text.len() - max_bytes..).unwrap_or_default();
+    let line = end.iter().position(|byte| *byte == b'\n').map_or(max_bytes, |at| at + 1);
+    text.get(text.len() - max_bytes + line..).unwrap_or_default()
 }
 
 /// Writes the archive. Returns its path.
@@ -114,6 +114,7 @@ pub async fn write(scope: &Scope, args: &Report, snapshot: &Snapshot) -> Result<
     if let Ok(operator) = &snapshot.operator {
         of_operator(scope, operator, &mut bundle).await?;
     }
+
     let stamp = snapshot.now.strftime("%Y%m%dt%H%M%Sz").to_string();
     let directory = format!("{}-report-{stamp}", args.name);
     let missing = match bundle.missing.as_slice() {
@@ -137,7 +138,7 @@ The values of Secrets were never asked for. Anything that looks like a secret in
 other texts was replaced by [removed]. This archive contains no payloads.
 ";
 
-/// Everything that carries the cluster's label.
+/// Adds the CretoCluster, its backups, and everything that carries the cluster's label.
 async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> Result<(), Error> {
     bundle.objects("cretocluster", vec![serde_json::to_value(&snapshot.cluster)?])?;
     let backups = snapshot.backups.clone();
@@ -145,7 +146,9 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
         let backups = backups.iter().map(serde_json::to_value).collect::<Result<_, _>>()?;
         bundle.objects("cretobackups", backups)?;
     }
-    let of_it = ListParams::default().labels(&format!("{CLUSTER}={}", snapshot.cluster.name_any()));
+
+    let selector =
+        ListParams::default().labels(&format!("{CLUSTER}={}", snapshot.cluster.name_any()));
     let kinds = [
         ApiResource::erase::<Pod>(&()),
         ApiResource::erase::<StatefulSet>(&()),
@@ -158,11 +161,12 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
         ApiResource::erase::<CronJob>(&()),
         ApiResource::erase::<Job>(&()),
     ];
+
     let listed = kinds.iter().map(|kind| {
         let api: Api<DynamicObject> =
             Api::namespaced_with(scope.client.clone(), &scope.namespace, kind);
-        let of_it = of_it.clone();
-        async move { limited(&format!("listing {}", kind.plural), api.list(&of_it)).await }
+        let selector = selector.clone();
+        async move { limited(&format!("listing {}", kind.plural), api.list(&selector)).await }
     });
     let listed = join_all(listed).await;
     for (kind, listed) in kinds.iter().zip(listed) {
@@ -171,13 +175,15 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
             bundle.objects(&kind.plural, objects)?;
         }
     }
+
     // The API server leaves the values out. Annotations may repeat them.
     let secrets = scope.api::<Secret>();
     let everything = ListParams::default();
     let secrets = limited("listing Secrets", secrets.list_metadata(&everything)).await;
     if let Some(mut secrets) = bundle.read("the names of Secrets", secrets) {
         let spec = &snapshot.cluster.spec;
-        let (name, named) = (snapshot.cluster.name_any(), named_secrets(spec));
+        let name = snapshot.cluster.name_any();
+        let named = named_secrets(spec);
         secrets.items.retain(|secret| {
             let label = secret.metadata.labels.as_ref().and_then(|labels| labels.get(CLUSTER));
             label == Some(&name) || named.contains(&secret.metadata.name.as_deref())
@@ -195,14 +201,14 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
     Ok(())
 }
 
-/// The Secrets that a spec names. They belong to its user.
+/// Returns the Secrets that a spec names. They belong to its user.
 fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     let gateway = spec.api.as_ref();
     let tls = gateway.and_then(|api| api.tls.as_ref()?.secret_name.as_deref());
     let tokens = gateway.and_then(|api| Some(api.tokens.as_ref()?.secret_name.as_str()));
-    let place = spec.backup.as_ref().map(|backup| &backup.destination);
-    let bucket = place.and_then(|place| place.store().credentials_secret);
-    let backups = place.and_then(|place| place.encryption_secret.as_deref());
+    let destination = spec.backup.as_ref().map(|backup| &backup.destination);
+    let bucket = destination.and_then(|destination| destination.store().credentials_secret);
+    let backups = destination.and_then(|destination| destination.encryption_secret.as_deref());
     let images = spec.pod_template.image_pull_secrets.iter().map(|name| Some(name.as_str()));
     let named = [tls, tokens, bucket, backups].into_iter().chain(images);
     named.filter(Option::is_some).collect()
@@ -213,13 +219,14 @@ async fn events(scope: &Scope, name: &str, bundle: &mut Bundle) -> Result<(), Er
     let everything = ListParams::default().limit(5_000);
     let events = limited("listing Events", api.list(&everything)).await;
     let Some(events) = bundle.read("Events", events) else { return Ok(()) };
+
     let part = format!("{name}-");
-    let about = |event: &Event| {
+    let concerns_cluster = |event: &Event| {
         let object = event.involved_object.name.as_deref().unwrap_or_default();
         object == name || object.starts_with(&part) || object.starts_with(&format!("data-{part}"))
     };
     let mut lines: Vec<(Option<Timestamp>, String)> =
-        events.items.iter().filter(|event| about(event)).map(event_line).collect();
+        events.items.iter().filter(|event| concerns_cluster(event)).map(event_line).collect();
     lines.sort();
     let lines: Vec<String> = lines.into_iter().map(|(_, line)| line).collect();
     bundle.text("events.txt", &lines.join("\n"));
@@ -249,7 +256,7 @@ async fn nodes(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) {
     let api = &scope.api::<Pod>();
     let read = snapshot.pods.iter().flat_map(|pods| pods.iter()).map(|(name, pod)| async move {
         let metrics = from_port(scope, name, 9090, "/metrics").await;
-        (name, of_pod(api, pod, None, LINES).await, metrics)
+        (name, of_pod(api, pod, None, MAX_LOG_LINES).await, metrics)
     });
     for (name, log, metrics) in join_all(read).await {
         bundle.log(name, log);
@@ -257,11 +264,13 @@ async fn nodes(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) {
             bundle.text(&format!("nodes/{name}.metrics"), &metrics);
         }
         match snapshot.node_statuses.get(name) {
-            Some(Ok(answer)) => {
-                let text = serde_json::to_string_pretty(answer).unwrap_or_default();
+            Some(Ok(response)) => {
+                let text = serde_json::to_string_pretty(response).unwrap_or_default();
                 bundle.text(&format!("nodes/{name}.json"), &text);
             }
-            Some(Err(why)) => bundle.missing.push(format!("the status that {name} reports: {why}")),
+            Some(Err(reason)) => {
+                bundle.missing.push(format!("the status that {name} reports: {reason}"))
+            }
             None => {}
         }
     }
@@ -273,7 +282,7 @@ async fn of_operator(scope: &Scope, operator: &Operator, bundle: &mut Bundle) ->
     let pods = limited("listing the operator's pods", api.list(&of_operators)).await;
     let Some(pods) = bundle.read("the operator's pods", pods) else { return Ok(()) };
     for pod in &pods.items {
-        let log = of_pod(&api, pod, None, LINES).await;
+        let log = of_pod(&api, pod, None, MAX_LOG_LINES).await;
         bundle.log(&format!("operator-{}", pod.name_any()), log);
     }
     let pods = pods.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?;

@@ -1,8 +1,8 @@
-//! Secrets, taken out of everything that leaves the cluster.
+//! Removes secrets from the texts and objects that go into a support bundle.
 //!
-//! The rule: the values of Secrets are never asked for, so that none has to be taken out. What
-//! people wrote elsewhere (annotations, variables, log lines) is blacked out by its shape. Names of
-//! Secrets stay, because a missing one is a common fault.
+//! Invariant: the values of Secrets are never requested, so none has to be removed. What people
+//! wrote elsewhere (annotations, variables, log lines) is redacted by pattern. The names of Secrets
+//! stay, because a missing one is a common fault.
 
 use crate::snapshot::LAST_APPLIED;
 use regex::{Captures, Regex};
@@ -45,10 +45,10 @@ pub struct Redactor {
 }
 
 impl Redactor {
-    /// One that knows all shapes.
+    /// Compiles all patterns.
     ///
     /// # Errors
-    /// A shape is no regular expression.
+    /// A pattern is not a valid regular expression.
     pub fn new() -> Result<Self, regex::Error> {
         let named = VALUES.map(|value| format!("(?P<keep>{NAMES}s?{value}"));
         let shapes = SHAPES.into_iter().chain(named.iter().map(String::as_str));
@@ -56,7 +56,7 @@ impl Redactor {
         Ok(Self { shapes, names: Regex::new(NAMES)? })
     }
 
-    /// A text without secrets.
+    /// Returns the text with its secrets replaced.
     pub fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for shape in &self.shapes {
@@ -70,7 +70,7 @@ impl Redactor {
         text
     }
 
-    /// An object of Kubernetes without secrets, and without what only the API server needs.
+    /// Removes the secrets from a Kubernetes object, and what only the API server needs.
     pub fn object(&self, object: &mut Value) {
         if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.remove("managedFields");

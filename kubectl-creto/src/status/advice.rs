@@ -1,4 +1,8 @@
-//! The commands to type next, the most urgent first.
+//! The "Next" section of `kubectl creto status`: the commands to type, the most urgent first.
+//!
+//! Causes come before their symptoms, and a symptom whose cause has a step gets none. A member is a
+//! validator (a node that votes on the chain), or a pod that is to become one. A `Wait` is an
+//! unhealthy condition of the CretoCluster.
 
 use super::{Freshness, Member, PodFailure, StatusReport, Wait, condition, member::stuck};
 use crate::{
@@ -18,8 +22,8 @@ use kube::ResourceExt;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// More steps than this help nobody at three in the morning.
-const MOST: usize = 4;
+/// The most steps that are shown. A longer list does not help during an incident.
+const MAX_STEPS: usize = 4;
 
 /// Reasons that need no step of their own if there is one for a Node or a member.
 const SYMPTOMS: [&str; 6] =
@@ -33,13 +37,13 @@ const EFFECTS_OF_A_REJECTION: [&str; 2] = ["ReconcileFailed", "PodsRefused"];
 pub struct Step {
     /// The command, if the step is one.
     pub command: Option<String>,
-    /// Why.
+    /// What the step achieves, or why it is needed.
     pub why: String,
 }
 
 impl Step {
-    fn new(command: String, why: impl Into<String>) -> Self {
-        Self { command: Some(command), why: why.into() }
+    fn new(command: String, reason: impl Into<String>) -> Self {
+        Self { command: Some(command), why: reason.into() }
     }
 
     pub(super) fn nothing() -> Self {
@@ -47,27 +51,30 @@ impl Step {
     }
 }
 
+/// Returns the next steps, the most urgent first. The list is never empty.
 pub(super) fn steps(
     snapshot: &Snapshot,
-    status_report: &StatusReport,
-    word: &Freshness,
+    report: &StatusReport,
+    freshness: &Freshness,
 ) -> Vec<Step> {
     let status = snapshot.cluster.status.as_ref();
     let conditions = status.map_or(&[][..], |status| &status.conditions);
-    let mut lost = status.map(lost_nodes).unwrap_or_default();
+    let mut lost_hosts = status.map(lost_nodes).unwrap_or_default();
     // After an outage of the API server, a Node counts as lost until its kubelet reports.
-    lost.retain(|node| {
-        !status_report
+    lost_hosts.retain(|node| {
+        !report
             .members
             .iter()
             .any(|member| member.takes_part && member.host.as_deref() == Some(node))
     });
+
     let rejection = Rejection::reported(conditions);
     let is_rejected = rejection.is_some();
+
     // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
-    let members = status_report.members.iter().filter(|member| {
+    let members = report.members.iter().filter(|member| {
         !snapshot.cluster.spec.hibernate
-            && member.host.as_deref().is_none_or(|host| !lost.contains(&host))
+            && member.host.as_deref().is_none_or(|host| !lost_hosts.contains(&host))
     });
     // A rejection explains why a pod is missing, or why one that runs is not attested.
     let members = members.filter(|member| match member.failure {
@@ -75,36 +82,47 @@ pub(super) fn steps(
         None => !is_rejected || status.is_some_and(|status| status.bootstrapped),
         Some(_) => true,
     });
-    let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(snapshot, node)).collect();
-    causes.extend(members.filter_map(|member| about_member(snapshot, status_report, member)));
-    causes.splice(lost.len()..lost.len(), rejection.map(|it| about_rejection(snapshot, it)));
+
+    let mut causes: Vec<Step> =
+        lost_hosts.iter().map(|node| about_lost_node(snapshot, node)).collect();
+    causes.extend(members.filter_map(|member| about_member(snapshot, report, member)));
+    causes.splice(
+        lost_hosts.len()..lost_hosts.len(),
+        rejection.map(|rejection| about_rejection(snapshot, rejection)),
+    );
     let has_cause = !causes.is_empty();
-    let about = |is_relevant: fn(Severity) -> bool| {
-        let waits = status_report.waits.iter().filter(move |wait| is_relevant(wait.severity));
+
+    let steps_for_severity = |is_relevant: fn(Severity) -> bool| {
+        let waits = report.waits.iter().filter(move |wait| is_relevant(wait.severity));
         let waits = waits.filter(move |wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
         let waits = waits.filter(move |wait| {
             let is_effect = EFFECTS_OF_A_REJECTION.contains(&&*wait.reason);
             !(is_rejected && (is_effect || wait.condition == kind::ADMITTED))
         });
-        waits.filter_map(move |wait| about_wait(snapshot, status_report, wait))
+        waits.filter_map(move |wait| about_wait(snapshot, report, wait))
     };
-    let mut steps = Vec::from_iter(operator(snapshot, word));
+
+    let mut steps = Vec::from_iter(about_operator(snapshot, freshness));
     let lost_quorum = about_lost_quorum(snapshot);
     if let Some((step, true)) = lost_quorum {
         // The other steps would repair what the replacement removes on purpose.
         steps.push(step);
         return steps;
     }
+
     steps.extend(causes);
-    steps.extend(about(|severity| severity < Severity::Progress));
+    steps.extend(steps_for_severity(|severity| severity < Severity::Progress));
     steps.extend(blocked_backup(snapshot));
-    let passing = status_report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
-    let passing = passing.filter(|wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
-    steps.extend(passing.filter_map(|wait| about_reason(snapshot, status_report, &wait.reason)));
+    let transient = report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    let transient = transient.filter(|wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
+    steps.extend(transient.filter_map(|wait| about_reason(snapshot, report, &wait.reason)));
+
     let is_idle = steps.is_empty();
-    steps.extend(in_progress(snapshot, status_report).filter(|_| is_idle));
-    steps.extend(about(|severity| severity == Severity::Notice));
-    steps.extend(upkeep(snapshot, status_report).filter(|_| is_idle));
+    steps.extend(in_progress(snapshot, report).filter(|_| is_idle));
+    steps.extend(steps_for_severity(|severity| severity == Severity::Notice));
+    steps.extend(upkeep(snapshot, report).filter(|_| is_idle));
+
+    // Drop repeated steps. The replacement of the chain is the last resort, so it ends the list.
     let mut unique: Vec<Step> = Vec::new();
     for step in steps {
         let repeats = |known: &Step| known.command.is_some() && known.command == step.command;
@@ -112,7 +130,7 @@ pub(super) fn steps(
             unique.push(step);
         }
     }
-    unique.truncate(MOST - usize::from(lost_quorum.is_some()));
+    unique.truncate(MAX_STEPS - usize::from(lost_quorum.is_some()));
     unique.extend(lost_quorum.map(|(step, _)| step));
     if unique.is_empty() {
         unique.push(Step::nothing());
@@ -120,23 +138,25 @@ pub(super) fn steps(
     unique
 }
 
-/// The step that replaces a chain without a quorum, and whether that chain is being removed.
+/// Returns the step that replaces a chain without a quorum, and whether its removal has begun.
 fn about_lost_quorum(snapshot: &Snapshot) -> Option<(Step, bool)> {
-    let (cluster, status) = (&snapshot.cluster, snapshot.cluster.status.as_ref()?);
+    let cluster = &snapshot.cluster;
+    let status = snapshot.cluster.status.as_ref()?;
     let command =
         format!("kubectl creto restore {} --lost-quorum{}", cluster.name_any(), snapshot.flags);
     if let Some(begun) = Replacement::of(cluster) {
         let is_old_chain = status.chain_id == Some(begun.chain_id);
         if is_old_chain || begun.verified.is_some() {
-            let why = if is_old_chain && has_quorum_of_keys(snapshot) {
+            let explanation = if is_old_chain && has_quorum_of_keys(snapshot) {
                 "a quorum of the validators responds: this lifts the fence and keeps the chain, \
                  unless a volume has been deleted"
             } else {
                 "finishes the replacement of the chain, unless that command is still running"
             };
-            return Some((Step::new(command, why), is_old_chain));
+            return Some((Step::new(command, explanation), is_old_chain));
         }
     }
+
     // The genesis is missing if the annotation was removed while the chain was being deleted.
     let reason = condition(status, kind::QUORUM)?.reason.as_str();
     let is_lost = ["QuorumLost", "GenesisMissing"].contains(&reason);
@@ -145,8 +165,9 @@ fn about_lost_quorum(snapshot: &Snapshot) -> Option<(Step, bool)> {
         && snapshot.node_statuses.values().any(Result::is_ok)
         && !snapshot.node_statuses.values().flatten().any(|node| node.ready || node.storage_low)
         && !has_quorum_of_keys(snapshot);
+
     cluster.spec.backup.as_ref().filter(|_| cluster.spec.members.is_none())?;
-    let why = if is_lost {
+    let explanation = if is_lost {
         "continues the ledger in a new chain; run it only if the absent validators or their volumes \
          cannot be brought back"
     } else if may_be_lost {
@@ -155,12 +176,13 @@ fn about_lost_quorum(snapshot: &Snapshot) -> Option<(Step, bool)> {
     } else {
         return None;
     };
-    Some((Step::new(command, why), false))
+    Some((Step::new(command, explanation), false))
 }
 
-/// The step for a request that the API server rejects.
+/// Returns the step for a request that the API server rejects.
 fn about_rejection(snapshot: &Snapshot, Rejection { reason, message }: Rejection) -> Step {
-    let (name, flags) = (snapshot.cluster.name_any(), &snapshot.flags);
+    let name = snapshot.cluster.name_any();
+    let flags = &snapshot.flags;
     let edit = format!("kubectl edit creto {name}{flags}");
     let (command, fix) = match reason {
         RejectionReason::QuotaExceeded => {
@@ -185,11 +207,11 @@ fn about_lost_node(snapshot: &Snapshot, node: &str) -> Step {
     )
 }
 
-/// The step for the reason of a problem, or else that of its condition.
-fn about_wait(snapshot: &Snapshot, status_report: &StatusReport, wait: &Wait) -> Option<Step> {
-    about_reason(snapshot, status_report, &wait.reason).or_else(|| {
+/// Returns the step for a condition's reason, or else the general one for its type.
+fn about_wait(snapshot: &Snapshot, report: &StatusReport, wait: &Wait) -> Option<Step> {
+    about_reason(snapshot, report, &wait.reason).or_else(|| {
         let rule = rule(&wait.condition)?;
-        let command = rule.command.map(|command| command.replace("NAME", &status_report.name));
+        let command = rule.command.map(|command| command.replace("NAME", &report.name));
         Some(Step {
             command: command.map(|command| command + &snapshot.flags),
             why: rule.advice.into(),
@@ -197,44 +219,47 @@ fn about_wait(snapshot: &Snapshot, status_report: &StatusReport, wait: &Wait) ->
     })
 }
 
-/// A backup that cannot proceed, which BackupHealthy reports only once a scheduled one is late.
+/// Returns the step for a blocked backup. BackupHealthy shows it only once a scheduled one is late.
 fn blocked_backup(snapshot: &Snapshot) -> Option<Step> {
     snapshot.backups.iter().flatten().find_map(|backup| {
         let status = backup.status.as_ref().filter(|status| status.blocked_since.is_some())?;
-        let (name, why) = (backup.metadata.name.as_ref()?, status.message.as_ref()?);
+        let name = backup.metadata.name.as_ref()?;
+        let explanation = status.message.as_ref()?;
         let command = format!("kubectl describe cretobackup {name}{}", snapshot.flags);
-        Some(Step::new(command, format!("the backup continues once this is corrected: {why}")))
+        Some(Step::new(
+            command,
+            format!("the backup continues once this is corrected: {explanation}"),
+        ))
     })
 }
 
-/// Without an operator nothing is repaired, so it comes first.
-fn operator(snapshot: &Snapshot, word: &Freshness) -> Option<Step> {
-    let Freshness::Old { .. } = word else { return None };
+/// Returns the step for an inactive operator. It comes first, since nothing is repaired meanwhile.
+fn about_operator(snapshot: &Snapshot, freshness: &Freshness) -> Option<Step> {
+    let Freshness::Old { .. } = freshness else { return None };
     let pods = format!(
         "kubectl get pods -l app.kubernetes.io/name=creto-operator{}",
         snapshot.connection_flags
     );
-    let why = "no operator is active: the chain keeps running without one, but nothing is repaired \
+    let explanation = "no operator is active: the chain keeps running without one, but nothing is repaired \
                meanwhile";
     Some(match &snapshot.operator {
-        Ok(operator) => Step::new(format!("{pods} -n {}", operator.namespace), why),
+        Ok(operator) => Step::new(format!("{pods} -n {}", operator.namespace), explanation),
         // Perhaps this user may not see it.
-        Err(unseen) => Step::new(
+        Err(reason) => Step::new(
             format!("{pods} -A"),
             format!(
-                "it is not known whether an operator is active ({unseen}): without one the chain \
+                "it is not known whether an operator is active ({reason}): without one the chain \
                  keeps running, but nothing is repaired"
             ),
         ),
     })
 }
 
-fn about_member(
-    snapshot: &Snapshot,
-    status_report: &StatusReport,
-    member: &Member,
-) -> Option<Step> {
-    let (pod, name, flags) = (&member.pod, &status_report.name, &snapshot.flags);
+/// Returns the step for a member's failed pod, or else for its state on the chain.
+fn about_member(snapshot: &Snapshot, report: &StatusReport, member: &Member) -> Option<Step> {
+    let pod = &member.pod;
+    let name = &report.name;
+    let flags = &snapshot.flags;
     let describe = || format!("kubectl describe pod {pod}{flags}");
     if let Some(failure) = &member.failure {
         return match failure {
@@ -244,9 +269,9 @@ fn about_member(
             )),
             PodFailure::Leaving => None,
             // The scheduler has two wordings for a volume that is bound to an unavailable Node.
-            PodFailure::Unscheduled(why)
-                if why.contains("volume node affinity")
-                    || why.contains("Volume's node affinity") =>
+            PodFailure::Unscheduled(explanation)
+                if explanation.contains("volume node affinity")
+                    || explanation.contains("Volume's node affinity") =>
             {
                 Some(Step::new(
                     format!("kubectl creto replace {pod}{flags}"),
@@ -276,6 +301,7 @@ fn about_member(
             }
         };
     }
+
     let evidence = || format!("kubectl creto report {name}{flags}");
     let is_foreign = snapshot.cluster.spec.members.is_some() && owner_of(pod) != name;
     if is_foreign && !member.suspected {
@@ -283,8 +309,9 @@ fn about_member(
             Some(_) => "is run by another owner",
             None => "runs outside of Kubernetes",
         };
-        let why = || format!("{pod} {whose}, and no local node is connected to it: check it there");
-        return (!member.takes_part).then(|| Step { command: None, why: why() });
+        let explanation =
+            || format!("{pod} {whose}, and no local node is connected to it: check it there");
+        return (!member.takes_part).then(|| Step { command: None, why: explanation() });
     }
     if member.suspected || member.state == "Dissenting" {
         return Some(Step::new(
@@ -295,6 +322,7 @@ fn about_member(
             ),
         ));
     }
+
     let alerts = snapshot.cluster.spec.remediation.lost_volume == LostVolume::Alert;
     Some(match &*member.state {
         "Isolated" => Step::new(
@@ -318,13 +346,15 @@ fn about_member(
     })
 }
 
-fn about_reason(snapshot: &Snapshot, status_report: &StatusReport, reason: &str) -> Option<Step> {
-    let (name, flags) = (&status_report.name, &snapshot.flags);
+/// Returns the step for a condition's reason, if that reason has one of its own.
+fn about_reason(snapshot: &Snapshot, report: &StatusReport, reason: &str) -> Option<Step> {
+    let name = &report.name;
+    let flags = &snapshot.flags;
     let generation = snapshot.cluster.metadata.generation.unwrap_or_default();
     let is_shared = snapshot.cluster.spec.owners().is_some();
     let superseded =
-        snapshot.cluster.status.as_ref().and_then(|it| condition(it, kind::SUPERSEDED));
-    let is_superseded = superseded.is_some_and(|it| it.status == "True");
+        snapshot.cluster.status.as_ref().and_then(|status| condition(status, kind::SUPERSEDED));
+    let is_superseded = superseded.is_some_and(|condition| condition.status == "True");
     Some(match reason {
         "PausedBySpec" => Step::new(
             format!(
@@ -513,9 +543,10 @@ fn about_reason(snapshot: &Snapshot, status_report: &StatusReport, reason: &str)
 /// With fewer days until a volume is full, the next step is to enlarge it.
 const FULL_SOON_DAYS: i64 = 14;
 
-/// The step while nothing is broken, but not everything is finished.
-fn in_progress(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
-    let (name, flags) = (&status_report.name, &snapshot.flags);
+/// Returns the step for when nothing is broken, but not everything is finished.
+fn in_progress(snapshot: &Snapshot, report: &StatusReport) -> Option<Step> {
+    let name = &report.name;
+    let flags = &snapshot.flags;
     let wait = |target: String| {
         let command = format!("kubectl wait creto/{name}{flags} --for={target} --timeout=10m");
         Some(Step::new(command, "this is expected to pass without help"))
@@ -525,46 +556,58 @@ fn in_progress(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step
     if status.and_then(|status| status.observed_generation) < generation {
         return wait(format!("jsonpath='{{.status.observedGeneration}}'={}", generation?));
     }
-    let passing = || status_report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
-    if let Some(failed) = passing().find(|wait| wait.reason == "ReconcileFailed") {
+    let transient = || report.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    if let Some(failed) = transient().find(|wait| wait.reason == "ReconcileFailed") {
         let command = format!("kubectl describe creto {name}{flags}");
         return Some(Step::new(command, format!("nothing progresses: {}", failed.message)));
     }
+
     let mut pods = snapshot.pods.iter().flat_map(BTreeMap::values).chain(&snapshot.other_pods);
-    if passing().next().is_some()
-        && let Some((pod, why)) =
+    if transient().next().is_some()
+        && let Some((pod, explanation)) =
             pods.find_map(|pod| Some((pod.name_any(), stuck(pod, snapshot.now)?)))
     {
         let command = format!("kubectl describe pod {pod}{flags}");
-        return Some(Step::new(command, format!("nothing progresses until {pod} starts: {why}")));
+        return Some(Step::new(
+            command,
+            format!("nothing progresses until {pod} starts: {explanation}"),
+        ));
     }
-    if passing().any(|wait| wait.condition == kind::PROGRESSING) {
+
+    if transient().any(|wait| wait.condition == kind::PROGRESSING) {
         return wait(format!("condition={}=False", kind::RECONCILING));
     }
-    if let Some(rule) = passing().find_map(|wait| rule(&wait.condition)) {
+    if let Some(rule) = transient().find_map(|wait| rule(&wait.condition)) {
         return wait(format!("condition={}={}", rule.kind, rule.healthy));
     }
     let command = format!("kubectl describe creto {name}{flags}");
     let is_standby = status.is_some_and(|status| status.standby.is_some());
-    (status_report.ready != "True" && !snapshot.cluster.spec.hibernate && !is_standby)
+    (report.ready != "True" && !snapshot.cluster.spec.hibernate && !is_standby)
         .then(|| Step::new(command, "its Events say what happened last"))
 }
 
-/// What a person could do for a cluster that works.
-fn upkeep(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
-    let (name, flags) = (&status_report.name, &snapshot.flags);
-    if status_report.ready != "True" || in_progress(snapshot, status_report).is_some() {
+/// Returns a maintenance step for a cluster that works.
+fn upkeep(snapshot: &Snapshot, report: &StatusReport) -> Option<Step> {
+    let name = &report.name;
+    let flags = &snapshot.flags;
+    if report.ready != "True" || in_progress(snapshot, report).is_some() {
         return None;
     }
     let status = snapshot.cluster.status.as_ref();
     if let Some(status) = status.filter(|status| !status.outdated_claims.is_empty()) {
-        let why = format!("moves {} to the new storage class", status.outdated_claims.join(", "));
-        return Some(Step::new(format!("kubectl creto migrate-storage {name}{flags}"), why));
+        let explanation =
+            format!("moves {} to the new storage class", status.outdated_claims.join(", "));
+        return Some(Step::new(
+            format!("kubectl creto migrate-storage {name}{flags}"),
+            explanation,
+        ));
     }
+
     let progressing = status.and_then(|status| condition(status, "Progressing"));
-    let spoken = snapshot.node_statuses.values().flatten().filter_map(|node| node.protocol).min();
+    let supported =
+        snapshot.node_statuses.values().flatten().filter_map(|node| node.protocol).min();
     // A later version changes the quorum, so only the owner asks for it.
-    let spoken = spoken.map(|newest| newest.min(cretoai_types::DEFAULT_PROTOCOL));
+    let supported = supported.map(|newest| newest.min(cretoai_types::DEFAULT_PROTOCOL));
     let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);
     let offered = progressing.is_some_and(|found| found.reason == "ProtocolPending");
     if days.is_some_and(|days| days < FULL_SOON_DAYS) && !offered {
@@ -573,7 +616,7 @@ fn upkeep(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
             "a volume is full soon: raise spec.storage.size, or limit spec.storage.records",
         ));
     }
-    if let Some(protocol) = spoken
+    if let Some(protocol) = supported
         && offered
     {
         return Some(Step::new(
@@ -582,7 +625,8 @@ fn upkeep(snapshot: &Snapshot, status_report: &StatusReport) -> Option<Step> {
              older release again",
         ));
     }
+
     let command = format!("kubectl explain creto.spec.backup{}", snapshot.connection_flags);
-    let why = "nothing is wrong, but there are no backups";
-    snapshot.cluster.spec.backup.is_none().then(|| Step::new(command, why))
+    let explanation = "nothing is wrong, but there are no backups";
+    snapshot.cluster.spec.backup.is_none().then(|| Step::new(command, explanation))
 }

@@ -1,6 +1,9 @@
-//! Backups, volumes, keys and the operator, each in a sentence.
+//! The lines Backup, Storage, Keys, Operator and Release of `kubectl creto status`.
+//!
+//! Each is one sentence, derived from the snapshot and the operator's status. A sequence is the
+//! number of a record in the ledger, and the archive is the copy of the records in the bucket.
 
-use super::{ACTS, ago, condition};
+use super::{MAX_LEASE_AGE, ago, condition};
 use crate::snapshot::Snapshot;
 use cretoai_control::forecast::{Forecast, size};
 use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus, TrashStatus};
@@ -10,18 +13,21 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
+/// Describes the last verified backup, a newer unfinished one, and the state of the archive.
 pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     let newest = snapshot.backups.as_ref().ok().and_then(|backups| backups.last());
     let phase = newest.and_then(|backup| {
         let status = backup.status.as_ref()?;
         let phase = status.phase.as_deref().filter(|phase| *phase != "Completed")?;
-        let why = status.message.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-        Some(format!("; {} is {phase}{why}", backup.name_any()))
+        let reason =
+            status.message.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
+        Some(format!("; {} is {phase}{reason}", backup.name_any()))
     });
     let mut phase = phase.unwrap_or_default();
+
     let archive = status.archive.as_ref();
     if let Some((sequence, until)) =
-        archive.and_then(|it| it.sequence.zip(it.archived_until.clone()))
+        archive.and_then(|archive| archive.sequence.zip(archive.archived_until.clone()))
     {
         phase +=
             &format!("; archived up to sequence {sequence}, {} ago", ago(snapshot.now, until.0));
@@ -29,6 +35,7 @@ pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String
     phase.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
     let first_expiry = archive.and_then(|archive| archive.first_expiry.as_ref());
     phase.extend(first_expiry.map(|time| format!("; the first records expire from {} on", time.0)));
+
     match &status.last_backup {
         Some(last) => format!(
             "{} is {} old and verified, up to sequence {}{phase}",
@@ -43,6 +50,7 @@ pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String
     }
 }
 
+/// Describes the expired records that the bucket has not yet deleted for good.
 fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String {
     let end = match (until, kept_by.as_deref()) {
         (Some(until), _) => format!("and are deleted for good from {} on", until.0),
@@ -55,7 +63,7 @@ fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String
     format!("; {records} expired records are only in the trash, {end}")
 }
 
-/// The volumes, with the operator's forecast if that is current.
+/// Describes the volumes, with the operator's forecast if that is current.
 pub(super) fn storage(snapshot: &Snapshot, forecast: Option<&StorageStatus>) -> String {
     let mut parts = vec![volumes(snapshot)];
     let fullest = snapshot.used_bytes.iter().max();
@@ -72,6 +80,7 @@ pub(super) fn storage(snapshot: &Snapshot, forecast: Option<&StorageStatus>) -> 
     parts.join("; ")
 }
 
+/// Counts the volumes by size, and names the claims that are not bound.
 fn volumes(snapshot: &Snapshot) -> String {
     let claims = match &snapshot.claims {
         Ok(claims) => claims,
@@ -80,6 +89,7 @@ fn volumes(snapshot: &Snapshot) -> String {
     let retired =
         |claim: &&PersistentVolumeClaim| claim.labels().contains_key("cretoai.io/retired-in-epoch");
     let used: Vec<_> = claims.iter().filter(|claim| !retired(claim)).collect();
+
     let mut sizes: BTreeMap<String, usize> = BTreeMap::new();
     let mut unbound = Vec::new();
     for claim in &used {
@@ -93,22 +103,24 @@ fn volumes(snapshot: &Snapshot) -> String {
             unbound.push(format!("{} is {phase}", claim.name_any()));
         }
     }
+
     let sizes: Vec<String> =
         sizes.iter().map(|(size, count)| format!("{count} of {size}")).collect();
-    let mut told = match sizes.as_slice() {
+    let mut text = match sizes.as_slice() {
         [] => "no volumes".to_owned(),
         sizes => format!("volumes: {}", sizes.join(", ")),
     };
     if !unbound.is_empty() {
-        told += &format!("; {}", unbound.join(", "));
+        text += &format!("; {}", unbound.join(", "));
     }
     match claims.len() - used.len() {
         0 => {}
-        left => told += &format!("; {left} of validators that left"),
+        retired_count => text += &format!("; {retired_count} of validators that left"),
     }
-    told
+    text
 }
 
+/// Describes the validity and the age of the validators' keys, and a pending rotation.
 pub(super) fn keys(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     let valid = condition(status, "KeysValid").map_or("unknown", |keys| match &*keys.status {
         "True" => "valid",
@@ -118,6 +130,7 @@ pub(super) fn keys(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     let since = status.members.iter().filter_map(|member| Some(member.key_since.as_ref()?.0));
     let oldest =
         since.min().map(|since| format!("; the oldest is {} old", ago(snapshot.now, since)));
+
     let waiting = keys_to_rotate(&snapshot.cluster, snapshot.now);
     let waiting = match waiting.as_slice() {
         [] => String::new(),
@@ -126,29 +139,33 @@ pub(super) fn keys(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     format!("{valid}{}{waiting}", oldest.unwrap_or_default())
 }
 
-/// Validators whose keys are older than the rotation that a person asked for, if that is due.
+/// Returns the validators whose keys are older than the requested rotation, once that is due.
 pub fn keys_to_rotate(cluster: &CretoCluster, now: Timestamp) -> Vec<String> {
     let rotation = &cluster.spec.keys.rotation;
-    let Some(asked) = rotation.requested_at.as_ref().filter(|asked| asked.0 <= now) else {
+    let Some(requested_at) =
+        rotation.requested_at.as_ref().filter(|requested_at| requested_at.0 <= now)
+    else {
         return Vec::new();
     };
+
     let members = cluster.status.iter().flat_map(|status| &status.members);
-    // Those of other owners keep theirs.
+    // In a chain of several owners, the validators of the others keep their keys.
     let ours = members.filter(|member| owner_of(&member.name) == cluster.name_any());
     let due = ours
         .filter(|member| member.node_id.is_some() && rotation.concerns(&member.name))
-        .filter(|member| member.key_since.as_ref().is_some_and(|since| since.0 < asked.0));
+        .filter(|member| member.key_since.as_ref().is_some_and(|since| since.0 < requested_at.0));
     due.map(|member| member.name.clone()).collect()
 }
 
+/// Says which operator pod holds the lease, or that none does.
 pub(super) fn operator(snapshot: &Snapshot) -> String {
     let operator = match &snapshot.operator {
         Ok(operator) => operator,
-        Err(why) => return format!("not known: {why}"),
+        Err(reason) => return format!("not known: {reason}"),
     };
     let namespace = &operator.namespace;
     match (&operator.holder, operator.renewed) {
-        (Some(holder), Some(renewed)) if snapshot.now.duration_since(renewed) <= ACTS => {
+        (Some(holder), Some(renewed)) if snapshot.now.duration_since(renewed) <= MAX_LEASE_AGE => {
             format!("{holder} in namespace {namespace} is the leader")
         }
         (Some(holder), Some(renewed)) => format!(
@@ -170,6 +187,7 @@ pub(super) fn older_release(snapshot: &Snapshot, status: &CretoClusterStatus) ->
         Ok(Some(version)) => ("the operator", version.as_str()),
         _ => ("this plugin", env!("CARGO_PKG_VERSION")),
     };
+
     let running = status.version.as_ref()?;
     (running.split(',').filter_map(numbers).min()? < numbers(newest)?).then(|| {
         format!(

@@ -1,7 +1,13 @@
-//! How a cluster is: a pure function of what was read.
+//! Builds the report that `kubectl creto status` prints, as a pure function of a [`Snapshot`].
 //!
-//! The rule: nothing old is told as if it were so now. What the operator wrote counts while the
-//! operator acts; else the nodes' own words do, and the account says since when what is not known.
+//! A cluster's validators are the nodes that vote on its chain, the replicated log. A decision
+//! needs the votes of a quorum of them. Two sources describe the chain: the status that the
+//! operator writes into the CretoCluster, and the status that each node serves.
+//!
+//! Invariant: stale information is never shown as current. The operator's status counts while the
+//! operator is active. Otherwise the nodes' statuses count, and the report lists what is unknown,
+//! and since when. A node may lie, so a fact about the chain needs `w` nodes that agree on it:
+//! enough that one of them is honest.
 
 mod advice;
 mod facts;
@@ -32,42 +38,42 @@ use kube::ResourceExt;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// An operator that renewed its lease within this time acts. It renews it every 3 s, and another
-/// one may take it after 15 s.
-const ACTS: SignedDuration = SignedDuration::from_secs(20);
-/// An operator that acts writes the status of a chain that moves more often than this.
-const WRITES: SignedDuration = SignedDuration::from_secs(60);
+/// An operator is active if it has renewed its lease within this time. It renews the lease every
+/// 3 s, and another operator may acquire it after 15 s.
+const MAX_LEASE_AGE: SignedDuration = SignedDuration::from_secs(20);
+/// While the chain advances, an active operator writes the status more often than this.
+const MAX_STATUS_AGE: SignedDuration = SignedDuration::from_secs(60);
 
-/// How a cluster is.
+/// The state of one cluster and the next steps. `status -o json` prints it as it is.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusReport {
-    /// Its namespace.
+    /// The namespace of the CretoCluster.
     pub namespace: String,
-    /// Its name.
+    /// The name of the CretoCluster.
     pub name: String,
-    /// Whether the chain takes payloads: True, False or Unknown.
+    /// Whether the chain accepts writes: True, False or Unknown.
     pub ready: &'static str,
-    /// One sentence that says so.
+    /// One sentence that explains `ready`.
     pub summary: String,
-    /// The validators that count, and those that may still go.
+    /// How many validators participate, and how many more may fail.
     pub quorum: Counts,
-    /// The chain.
+    /// How far the chain has advanced.
     pub chain: Chain,
     /// The validators, and pods that are to become validators.
     pub members: Vec<Member>,
     /// The newest verified backup, or why there is none.
     pub backup: String,
-    /// The volumes.
+    /// The sizes and the usage of the volumes.
     pub storage: String,
-    /// The validators' keys.
+    /// The validity and the age of the validators' keys.
     pub keys: String,
-    /// The operator.
+    /// Which operator pod holds the lease.
     pub operator: String,
     /// The validators' release, if it is older than the operator's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub older_release: Option<String>,
-    /// The operator's waits and complaints, the worst first.
+    /// The conditions that are not healthy, the most severe first.
     pub waits: Vec<Wait>,
     /// The facts that are not known, and since when.
     pub unknown: Vec<Unknown>,
@@ -76,119 +82,129 @@ pub struct StatusReport {
 }
 
 impl StatusReport {
-    /// Whether the only next step is to do nothing.
+    /// Returns true if the only next step is to do nothing.
     pub fn has_nothing_to_do(&self) -> bool {
         self.next == [Step::nothing()]
     }
 }
 
-/// Numbers of validators.
+/// The numbers of validators that determine whether the chain can decide.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Counts {
-    /// All.
+    /// The number of validators.
     pub size: i32,
-    /// Those that a decision needs.
+    /// The number of votes that a decision needs.
     pub required: i32,
-    /// Those that take part, if that is known.
+    /// The number of validators that vote now, if that is known.
     pub participating: Option<i32>,
-    /// Those that may still fail or lie before nothing becomes final.
+    /// How many more validators may fail or lie before nothing becomes final.
     pub may_fail: Option<i32>,
 }
 
-/// Facts of the chain that `w` nodes say alike.
+/// The position of the chain, as at least `w` nodes report it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Chain {
-    /// Its id.
+    /// The chain's id.
     pub id: Option<String>,
-    /// The newest sequence.
+    /// The number of the newest record.
     pub sequence: Option<i64>,
-    /// When that was decided.
+    /// When that record was decided.
     pub decided_at: Option<Time>,
-    /// The epoch.
+    /// The epoch: a period with a fixed set of validators.
     pub epoch: Option<i64>,
-    /// The view.
+    /// The view: a period with one leader.
     pub view: Option<i64>,
     /// The view's leader.
     pub leader: Option<String>,
 }
 
-/// Something that the operator waits for or complains of.
+/// A condition that is not healthy: a failure, or something that the operator waits for.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Wait {
     /// The condition's type.
     pub condition: String,
-    /// How serious it is.
+    /// How serious the condition is.
     pub severity: Severity,
-    /// Its reason.
+    /// The condition's reason.
     pub reason: String,
-    /// Its sentence.
+    /// The condition's message.
     pub message: String,
-    /// Since when it is so.
+    /// The condition's last transition.
     pub since: Time,
 }
 
-/// Something that is not known.
+/// A fact that could not be determined.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Unknown {
-    /// What.
+    /// The fact that is missing.
     pub what: String,
-    /// Since when, if it was known before.
+    /// When the fact was last known, if ever.
     pub since: Option<Time>,
-    /// Why.
+    /// The reason that it is missing.
     pub why: String,
 }
 
-/// Whether the operator's word is of now.
+/// Whether the status that the operator wrote describes the present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// It is.
+    /// The status is current.
     Fresh,
-    /// It is not, or nobody knows.
+    /// The status is stale, or nothing shows that it is current.
     Old {
-        /// Since when.
+        /// The operator's last sign of life, if there was one.
         since: Option<Timestamp>,
-        /// Why.
-        why: String,
+        /// Why the status does not count as current.
+        reason: String,
     },
 }
 
-/// The facts that the nodes report alike.
+/// What the nodes themselves report, independently of the operator.
 #[derive(Debug, Default)]
 struct AgreedFacts {
+    /// The newest record on which `w` nodes agree.
     head: Option<Head>,
+    /// The epoch, view and leader on which `w` nodes agree.
     term: Option<Term>,
-    decided: Option<Timestamp>,
-    /// Validators that say that they are ready.
-    ready: i32,
-    /// Whether any node answered.
-    any: bool,
+    /// The time of the newest decision that `w` nodes have reached.
+    decided_at: Option<Timestamp>,
+    /// The number of validators that report that they vote.
+    ready_count: i32,
+    /// Whether any validator of this chain responded.
+    any_responded: bool,
 }
 
-/// The account of a cluster.
+/// Builds the report about the cluster in `snapshot`.
 pub fn status_report(snapshot: &Snapshot) -> StatusReport {
     let status = snapshot.cluster.status.clone().unwrap_or_default();
+
+    // First decide which source counts: the operator's status, or the nodes' own.
     let agreed_facts = agreed_facts(snapshot, &status);
-    let word = word(snapshot, &status, &agreed_facts);
-    let fresh = word == Freshness::Fresh;
-    let members = member::members(snapshot, &status, &agreed_facts, fresh);
-    let quorum = counts(snapshot, &status, &agreed_facts, fresh);
-    let (ready, summary) = headline(snapshot, &status, &quorum, &word, &members);
+    let freshness = freshness(snapshot, &status, &agreed_facts);
+    let is_fresh = freshness == Freshness::Fresh;
+
+    let members = member::members(snapshot, &status, &agreed_facts, is_fresh);
+    let quorum = quorum_counts(snapshot, &status, &agreed_facts, is_fresh);
+    let (ready, summary) = match &freshness {
+        Freshness::Fresh => headline_from_operator(&status),
+        Freshness::Old { since, .. } => headline_from_nodes(snapshot, &quorum, *since, &members),
+    };
     let waits = waits(&status, snapshot.now);
-    let unknown = unknown(snapshot, &status, &word, &members);
-    let mut status_report = StatusReport {
+    let unknown = unknown_facts(snapshot, &status, &freshness, &members);
+
+    let mut report = StatusReport {
         namespace: snapshot.cluster.namespace().unwrap_or_default(),
         name: snapshot.cluster.name_any(),
         ready,
         summary,
         quorum,
-        chain: chain(&status, agreed_facts),
+        chain: chain_position(&status, agreed_facts),
         members,
         backup: facts::backup(snapshot, &status),
-        storage: facts::storage(snapshot, status.storage.as_ref().filter(|_| fresh)),
+        storage: facts::storage(snapshot, status.storage.as_ref().filter(|_| is_fresh)),
         keys: facts::keys(snapshot, &status),
         operator: facts::operator(snapshot),
         older_release: facts::older_release(snapshot, &status),
@@ -196,16 +212,18 @@ pub fn status_report(snapshot: &Snapshot) -> StatusReport {
         unknown,
         next: Vec::new(),
     };
-    status_report.next = advice::steps(snapshot, &status_report, &word);
-    status_report
+
+    // The advice is derived from the rest of the report.
+    report.next = advice::steps(snapshot, &report, &freshness);
+    report
 }
 
-/// The condition `kind`.
+/// Returns the condition of type `kind`.
 pub fn condition<'a>(status: &'a CretoClusterStatus, kind: &str) -> Option<&'a Condition> {
     status.conditions.iter().find(|condition| condition.type_ == kind)
 }
 
-/// Time since `then`, as kubectl writes it.
+/// Formats the time since `then` as kubectl formats an age.
 pub fn ago(now: Timestamp, then: Timestamp) -> String {
     let seconds = now.duration_since(then).as_secs().max(0);
     match seconds {
@@ -216,157 +234,209 @@ pub fn ago(now: Timestamp, then: Timestamp) -> String {
     }
 }
 
-fn number(value: u64) -> i64 {
+/// Converts a node's number to the signed type that Kubernetes uses.
+fn saturating_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// Whether a node says that it votes.
-fn votes(answer: &NodeStatus) -> bool {
-    (answer.ready || answer.storage_low) && answer.role == cretoai_control::api::Role::Validator
+/// Returns true if the node reports that it votes. A validator that is low on storage still does.
+fn is_voting(node: &NodeStatus) -> bool {
+    (node.ready || node.storage_low) && node.role == cretoai_control::api::Role::Validator
 }
 
-/// The facts that the validators report alike. Kubernetes names their pods, and the operator their
-/// ids.
-fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts {
-    let id = |pod: &str| {
+/// Returns the statuses of this chain's validators that responded, by node id.
+///
+/// Kubernetes names the pod that responded, and the operator's status gives that pod's id.
+fn validator_statuses<'a>(
+    snapshot: &'a Snapshot,
+    status: &CretoClusterStatus,
+) -> BTreeMap<NodeId, &'a NodeStatus> {
+    let node_id = |pod: &str| {
         let member = status.members.iter().find(|member| member.name == pod)?;
         Some(NodeId(u32::try_from(member.node_id?).ok()?))
     };
-    let answers = snapshot.node_statuses.iter().filter_map(|(pod, answer)| {
-        let answer = answer.as_ref().ok()?;
-        let ours = status.chain_id.is_none() || answer.chain_id == status.chain_id;
-        ours.then_some((id(pod)?, answer))
+
+    let statuses = snapshot.node_statuses.iter().filter_map(|(pod, response)| {
+        let node = response.as_ref().ok()?;
+        let is_same_chain = status.chain_id.is_none() || node.chain_id == status.chain_id;
+        is_same_chain.then_some((node_id(pod)?, node))
     });
-    let node_statuses: BTreeMap<NodeId, &NodeStatus> = answers.collect();
+    statuses.collect()
+}
+
+/// Compares the validators' own statuses, and returns the facts on which `w` of them agree.
+fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts {
+    let nodes = validator_statuses(snapshot, status);
     let size = status.quorum.as_ref().map_or(0, |quorum| quorum.size);
     let size = usize::try_from(size).unwrap_or_default();
-    if node_statuses.is_empty() || size == 0 {
+    if nodes.is_empty() || size == 0 {
         return AgreedFacts::default();
     }
-    let protocol = status.protocol_version.and_then(|it| u32::try_from(it).ok()).unwrap_or(1);
-    // In a chain of several owners, an owner may have fewer than w nodes. It believes its own.
+
+    let protocol =
+        status.protocol_version.and_then(|version| u32::try_from(version).ok()).unwrap_or(1);
+    // In a chain of several owners, an owner may have fewer than w nodes. It trusts its own.
     let w = match snapshot.cluster.spec.members {
         Some(_) => 1,
         None => Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w,
     };
+
     let self_reports: BTreeMap<NodeId, SelfReport> =
-        node_statuses.iter().map(|(id, answer)| (*id, from_status(answer))).collect();
-    let agreement = agree(&self_reports.iter().map(|(id, said)| (*id, said)).collect(), w);
-    // At least one of w nodes is honest, so that the chain is at least as new as all of them say.
-    let decided = believed(node_statuses.values().map(|answer| answer.time_ms), w)
-        .and_then(|time| Timestamp::from_millisecond(number(time)).ok());
+        nodes.iter().map(|(id, node)| (*id, from_status(node))).collect();
+    let agreement = agree(&self_reports.iter().map(|(id, report)| (*id, report)).collect(), w);
+
+    // At least one of w nodes is honest, so the chain has reached a time that all w have reached.
+    let decided_at = believed(nodes.values().map(|node| node.time_ms), w)
+        .and_then(|time| Timestamp::from_millisecond(saturating_i64(time)).ok());
+    let ready_count = nodes.values().filter(|node| is_voting(node)).count();
+
     AgreedFacts {
-        decided: decided.filter(|_| agreement.head.is_some()),
+        decided_at: decided_at.filter(|_| agreement.head.is_some()),
         head: agreement.head,
         term: agreement.term,
-        ready: i32::try_from(node_statuses.values().filter(|answer| votes(answer)).count())
-            .unwrap_or(i32::MAX),
-        any: true,
+        ready_count: i32::try_from(ready_count).unwrap_or(i32::MAX),
+        any_responded: true,
     }
 }
 
-/// Whether the operator's word is of now. An operator that acts writes nothing while nothing
-/// changes, so that an old time in the status alone proves nothing; its lease does.
-fn word(snapshot: &Snapshot, status: &CretoClusterStatus, agreed_facts: &AgreedFacts) -> Freshness {
-    let agreed = status.agreed_at.as_ref().map(|time| time.0);
-    let moved = agreed_facts
-        .head
-        .as_ref()
-        .is_some_and(|head| status.sequence.is_none_or(|known| number(head.sequence) > known));
-    let quiet = agreed.is_none_or(|time| snapshot.now.duration_since(time) > WRITES);
+/// Decides whether the operator's status is current.
+///
+/// An active operator writes nothing while nothing changes, so an old time in the status proves
+/// nothing by itself. The operator's lease decides instead, if the user may read it.
+fn freshness(
+    snapshot: &Snapshot,
+    status: &CretoClusterStatus,
+    agreed_facts: &AgreedFacts,
+) -> Freshness {
+    let agreed_at = status.agreed_at.as_ref().map(|time| time.0);
+    let chain_is_ahead = agreed_facts.head.as_ref().is_some_and(|head| {
+        status.sequence.is_none_or(|recorded| saturating_i64(head.sequence) > recorded)
+    });
+    let status_is_old =
+        agreed_at.is_none_or(|time| snapshot.now.duration_since(time) > MAX_STATUS_AGE);
+    let status_keeps_up = agreed_facts.head.is_some() && !(chain_is_ahead && status_is_old);
+
     match &snapshot.operator {
         Ok(operator) => match operator.renewed {
-            Some(renewed) if snapshot.now.duration_since(renewed) > ACTS => Freshness::Old {
-                since: Some(renewed),
-                why: format!("no operator in namespace {} renews its lease", operator.namespace),
-            },
+            Some(renewed) if snapshot.now.duration_since(renewed) > MAX_LEASE_AGE => {
+                Freshness::Old {
+                    since: Some(renewed),
+                    reason: format!(
+                        "no operator in namespace {} renews its lease",
+                        operator.namespace
+                    ),
+                }
+            }
             None => Freshness::Old {
-                since: agreed,
-                why: format!("no operator in namespace {} has taken a lease", operator.namespace),
+                since: agreed_at,
+                reason: format!(
+                    "no operator in namespace {} has taken a lease",
+                    operator.namespace
+                ),
             },
             Some(_) => Freshness::Fresh,
         },
         // This user may not read the lease. The status then counts as fresh if it keeps up with the
         // chain.
-        Err(_) if agreed_facts.head.is_some() && !(moved && quiet) => Freshness::Fresh,
-        Err(why) => Freshness::Old { since: agreed, why: why.clone() },
+        Err(_) if status_keeps_up => Freshness::Fresh,
+        Err(reason) => Freshness::Old { since: agreed_at, reason: reason.clone() },
     }
 }
 
-fn counts(
+/// Counts the participating validators: by the operator's status if fresh, or else by their own.
+fn quorum_counts(
     snapshot: &Snapshot,
     status: &CretoClusterStatus,
     agreed_facts: &AgreedFacts,
-    fresh: bool,
+    is_fresh: bool,
 ) -> Counts {
     let Some(quorum) = &status.quorum else {
         return Counts { size: snapshot.cluster.spec.replicas, ..Counts::default() };
     };
-    let participating = if fresh { Some(quorum.participating) } else { None };
-    let participating = participating.or_else(|| agreed_facts.any.then_some(agreed_facts.ready));
-    // A suspected member may stop at any moment.
+
+    let participating = if is_fresh {
+        Some(quorum.participating)
+    } else {
+        agreed_facts.any_responded.then_some(agreed_facts.ready_count)
+    };
+
+    // A member that is suspected of violating the protocol may stop at any moment.
     let suspected = i32::try_from(status.suspected.len()).unwrap_or(i32::MAX);
     let may_fail = participating
         .filter(|_| status.bootstrapped)
-        .map(|there| there.saturating_sub(suspected).saturating_sub(quorum.required).max(0));
+        .map(|count| count.saturating_sub(suspected).saturating_sub(quorum.required).max(0));
+
     Counts { size: quorum.size, required: quorum.required, participating, may_fail }
 }
 
-fn headline(
+/// Returns the report's `ready` and `summary` from the operator's status, which must be fresh.
+fn headline_from_operator(status: &CretoClusterStatus) -> (&'static str, String) {
+    let is_hibernated =
+        condition(status, "Hibernated").is_some_and(|hibernated| hibernated.status == "True");
+    let fallback = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
+    let ready = condition(status, "Ready").map_or(fallback, |ready| match &*ready.status {
+        "True" => "True",
+        "False" => "False",
+        _ => "Unknown",
+    });
+
+    let summary = status.summary.as_ref().map(|summary| summary.status.clone());
+    let summary = summary.filter(|summary| !summary.is_empty());
+    (ready, summary.unwrap_or_else(|| "the operator has reported nothing yet".into()))
+}
+
+/// Returns the report's `ready` and `summary` while the operator's status is stale.
+///
+/// The chain is ready if a quorum reports so, and not ready if too few pods run for a quorum.
+/// Otherwise its state is unknown.
+fn headline_from_nodes(
     snapshot: &Snapshot,
-    status: &CretoClusterStatus,
     quorum: &Counts,
-    word: &Freshness,
+    stale_since: Option<Timestamp>,
     members: &[Member],
 ) -> (&'static str, String) {
-    let Freshness::Old { since, .. } = word else {
-        let is_hibernated =
-            condition(status, "Hibernated").is_some_and(|found| found.status == "True");
-        let absent = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
-        let ready = condition(status, "Ready").map_or(absent, |ready| match &*ready.status {
-            "True" => "True",
-            "False" => "False",
-            _ => "Unknown",
-        });
-        let told = status.summary.as_ref().map(|summary| summary.status.clone());
-        let told = told.filter(|told| !told.is_empty());
-        return (ready, told.unwrap_or_else(|| "the operator has reported nothing yet".into()));
-    };
-    let silence = match since {
-        Some(since) => format!("the operator's last report is {} old", ago(snapshot.now, *since)),
+    let staleness = match stale_since {
+        Some(since) => format!("the operator's last report is {} old", ago(snapshot.now, since)),
         None => "no operator has reported anything".to_owned(),
     };
-    let Counts { size, required, participating, .. } = quorum;
-    let away = members.iter().filter(|member| member.is_down()).count();
-    let away = i32::try_from(away).unwrap_or(i32::MAX);
+
+    let Counts { size, required, participating, .. } = *quorum;
+    let down = members.iter().filter(|member| member.is_down()).count();
+    let down = i32::try_from(down).unwrap_or(i32::MAX);
+    let too_few_run = snapshot.pods.is_ok() && size.saturating_sub(down) < required;
+
     match participating {
-        Some(there) if there >= required && *required > 0 => {
-            let told = format!("{there} of {size} validators report that they are ready");
-            ("True", format!("{told}, {required} are needed; {silence}"))
+        Some(ready) if ready >= required && required > 0 => {
+            let evidence = format!("{ready} of {size} validators report that they are ready");
+            ("True", format!("{evidence}, {required} are needed; {staleness}"))
         }
-        _ if *required > 0 && snapshot.pods.is_ok() && size.saturating_sub(away) < *required => {
-            let told = format!("the pods of {away} of {size} validators do not run");
-            ("False", format!("{told}, {required} are needed; {silence}"))
+        _ if required > 0 && too_few_run => {
+            let evidence = format!("the pods of {down} of {size} validators do not run");
+            ("False", format!("{evidence}, {required} are needed; {staleness}"))
         }
-        there => {
-            let there = there.unwrap_or_default();
-            let told = format!("{there} of {size} validators report that they are ready");
-            ("Unknown", format!("{told}; {silence}"))
+        _ => {
+            let ready = participating.unwrap_or_default();
+            let evidence = format!("{ready} of {size} validators report that they are ready");
+            ("Unknown", format!("{evidence}; {staleness}"))
         }
     }
 }
 
-fn chain(status: &CretoClusterStatus, agreed_facts: AgreedFacts) -> Chain {
-    let sequence = agreed_facts.head.map(|head| number(head.sequence)).max(status.sequence);
+/// Returns the chain's position from what the nodes agree on, completed by the operator's status.
+fn chain_position(status: &CretoClusterStatus, agreed_facts: AgreedFacts) -> Chain {
+    let sequence = agreed_facts.head.map(|head| saturating_i64(head.sequence)).max(status.sequence);
     let (epoch, view, leader) = match agreed_facts.term {
-        Some(term) => (Some(number(term.epoch)), Some(number(term.view)), term.leader),
+        Some(term) => {
+            (Some(saturating_i64(term.epoch)), Some(saturating_i64(term.view)), term.leader)
+        }
         None => (status.epoch, status.view, status.leader.clone()),
     };
-    let decided_at = agreed_facts.decided.map(Time);
+    let decided_at = agreed_facts.decided_at.map(Time);
+
     Chain { id: status.chain_id.clone(), sequence, decided_at, epoch, view, leader }
 }
 
-/// The problems among the conditions, the worst first. A message that several repeat appears once.
+/// Lists the unhealthy conditions, the most severe first. A repeated message appears only once.
 fn waits(status: &CretoClusterStatus, now: Timestamp) -> Vec<Wait> {
     let mut waits: Vec<Wait> = Vec::new();
     for Problem { condition, severity, .. } in problems(&status.conditions, now) {
@@ -383,39 +453,44 @@ fn waits(status: &CretoClusterStatus, now: Timestamp) -> Vec<Wait> {
     waits
 }
 
-fn unknown(
+/// Lists the facts that could not be determined, so that no gap is mistaken for good health.
+fn unknown_facts(
     snapshot: &Snapshot,
     status: &CretoClusterStatus,
-    word: &Freshness,
+    freshness: &Freshness,
     members: &[Member],
 ) -> Vec<Unknown> {
     let mut unknown = Vec::new();
-    let mut add = |what: &str, since: Option<Time>, why: &str| {
-        unknown.push(Unknown { what: what.into(), since, why: why.into() });
+    let mut add = |what: &str, since: Option<Time>, reason: &str| {
+        unknown.push(Unknown { what: what.into(), since, why: reason.into() });
     };
-    if let Freshness::Old { since, why } = word {
-        add("what the operator would report now", since.map(Time), why);
+
+    if let Freshness::Old { since, reason } = freshness {
+        add("what the operator would report now", since.map(Time), reason);
     }
     let generation = snapshot.cluster.metadata.generation;
     if status.observed_generation < generation {
-        let why = "the operator has not processed the newest change of the spec";
-        add("whether the spec is fulfilled", None, why);
+        let reason = "the operator has not processed the newest change of the spec";
+        add("whether the spec is fulfilled", None, reason);
     }
-    if let Err(why) = &snapshot.pods {
-        add("the pods", None, why);
+
+    if let Err(reason) = &snapshot.pods {
+        add("the pods", None, reason);
     }
+    // The failure of a pod already explains why its node does not respond.
     for member in members.iter().filter(|member| member.failure.is_none()) {
-        if let Some(Err(why)) = snapshot.node_statuses.get(&member.pod) {
-            let known = status.members.iter().find(|known| known.name == member.pod);
-            let since = known.and_then(|known| known.last_seen.clone());
-            add(&format!("the status that {} reports", member.pod), since, why);
+        if let Some(Err(reason)) = snapshot.node_statuses.get(&member.pod) {
+            let recorded = status.members.iter().find(|recorded| recorded.name == member.pod);
+            let since = recorded.and_then(|recorded| recorded.last_seen.clone());
+            add(&format!("the status that {} reports", member.pod), since, reason);
         }
     }
-    if let Err(why) = &snapshot.claims {
-        add("the volumes", None, why);
+
+    if let Err(reason) = &snapshot.claims {
+        add("the volumes", None, reason);
     }
-    if let Err(why) = &snapshot.backups {
-        add("the backups", None, why);
+    if let Err(reason) = &snapshot.backups {
+        add("the backups", None, reason);
     }
     unknown
 }

@@ -1,4 +1,4 @@
-//! The account as people read it: one screen.
+//! Renders a status report as text: one screen for a cluster, or one line each for several.
 
 use super::{StatusReport, ago};
 use cretoai_crds::conditions::Severity;
@@ -9,7 +9,7 @@ const YELLOW: &str = "\x1b[33m";
 const GREEN: &str = "\x1b[32m";
 const PLAIN: &str = "\x1b[0m";
 
-/// Rows in columns as wide as their widest cell.
+/// Aligns rows in columns that are as wide as their widest cell.
 pub fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or_default();
     let width = |column: usize| {
@@ -27,6 +27,7 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
+/// Returns the colour and the label for a value of `ready`.
 fn ready_word(ready: &str) -> (&str, &str) {
     match ready {
         "True" => (GREEN, "ready"),
@@ -39,36 +40,38 @@ fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.into_iter().map(Into::into).collect()
 }
 
-/// The whole page.
-pub fn page(status_report: &StatusReport, now: Timestamp, colour: bool) -> String {
+/// Renders the full page about one cluster.
+pub fn page(report: &StatusReport, now: Timestamp, colour: bool) -> String {
     let mut text = String::new();
-    let (tint, word) = ready_word(status_report.ready);
+    let (tint, word) = ready_word(report.ready);
     let word = if colour { format!("{tint}{word}{PLAIN}") } else { word.to_owned() };
-    let mut line = |told: String| {
-        text += &told;
+    let mut line = |phrase: String| {
+        text += &phrase;
         text.push('\n');
     };
     line(format!(
         "{} in namespace {} is {word}: {}",
-        status_report.name, status_report.namespace, status_report.summary
+        report.name, report.namespace, report.summary
     ));
     line(String::new());
+
     let facts = [
-        ("Quorum", quorum(status_report)),
-        ("Chain", chain(status_report, now)),
-        ("Backup", status_report.backup.clone()),
-        ("Storage", status_report.storage.clone()),
-        ("Keys", status_report.keys.clone()),
-        ("Operator", status_report.operator.clone()),
+        ("Quorum", quorum(report)),
+        ("Chain", chain(report, now)),
+        ("Backup", report.backup.clone()),
+        ("Storage", report.storage.clone()),
+        ("Keys", report.keys.clone()),
+        ("Operator", report.operator.clone()),
     ];
-    let release = status_report.older_release.clone().map(|told| ("Release", told));
+    let release = report.older_release.clone().map(|phrase| ("Release", phrase));
     let facts = facts.into_iter().chain(release);
-    let facts = Vec::from_iter(facts.map(|(name, told)| row([name, &told])));
+    let facts = Vec::from_iter(facts.map(|(name, phrase)| row([name, &phrase])));
     line(columns(&facts));
-    line(columns(&members(status_report, now)));
-    let (passing, others): (Vec<_>, Vec<_>) =
-        status_report.waits.iter().partition(|wait| wait.severity == Severity::Progress);
-    for (heading, waits) in [("Waiting or failing:", others), ("In progress:", passing)] {
+    line(columns(&members(report, now)));
+
+    let (transient, others): (Vec<_>, Vec<_>) =
+        report.waits.iter().partition(|wait| wait.severity == Severity::Progress);
+    for (heading, waits) in [("Waiting or failing:", others), ("In progress:", transient)] {
         if waits.is_empty() {
             continue;
         }
@@ -79,17 +82,19 @@ pub fn page(status_report: &StatusReport, now: Timestamp, colour: bool) -> Strin
         }
         line(String::new());
     }
-    if !status_report.unknown.is_empty() {
+
+    if !report.unknown.is_empty() {
         line("Not known:".into());
-        for unknown in &status_report.unknown {
+        for unknown in &report.unknown {
             let since = unknown.since.as_ref();
             let since = since.map(|since| format!(", for {}", ago(now, since.0)));
             line(format!("  {}{}: {}", unknown.what, since.unwrap_or_default(), unknown.why));
         }
         line(String::new());
     }
+
     line("Next:".into());
-    for step in &status_report.next {
+    for step in &report.next {
         match &step.command {
             Some(command) => line(format!("  {command}\n      {}", step.why)),
             None => line(format!("  {}", step.why)),
@@ -98,31 +103,32 @@ pub fn page(status_report: &StatusReport, now: Timestamp, colour: bool) -> Strin
     text
 }
 
-fn quorum(status_report: &StatusReport) -> String {
-    let counts = &status_report.quorum;
+/// Says how many validators vote, how many a decision needs, and how many more may fail.
+fn quorum(report: &StatusReport) -> String {
+    let counts = &report.quorum;
     let Some(participating) = counts.participating else {
         return format!("not known how many of {} validators are participating", counts.size);
     };
-    let mut told = format!("{participating} of {} are participating", counts.size);
+    let mut phrase = format!("{participating} of {} are participating", counts.size);
     if counts.required > 0 {
-        told += &format!(", {} are needed", counts.required);
+        phrase += &format!(", {} are needed", counts.required);
     }
     match counts.may_fail {
         None => {}
-        Some(_) if participating < counts.required && status_report.ready == "Unknown" => {
-            told += ": as seen from here, nothing is finalized";
+        Some(_) if participating < counts.required && report.ready == "Unknown" => {
+            phrase += ": as seen from here, nothing is finalized";
         }
-        Some(_) if participating < counts.required => told += ": nothing is finalized",
-        Some(0) => told += "; NO MORE may fail now",
-        Some(spare) => told += &format!("; {spare} more may fail now"),
+        Some(_) if participating < counts.required => phrase += ": nothing is finalized",
+        Some(0) => phrase += "; NO MORE may fail now",
+        Some(spare) => phrase += &format!("; {spare} more may fail now"),
     }
-    told
+    phrase
 }
 
-fn chain(status_report: &StatusReport, now: Timestamp) -> String {
-    let chain = &status_report.chain;
+fn chain(report: &StatusReport, now: Timestamp) -> String {
+    let chain = &report.chain;
     let Some(id) = &chain.id else { return "not bootstrapped yet".into() };
-    let mut told = match (chain.sequence, &chain.decided_at) {
+    let mut phrase = match (chain.sequence, &chain.decided_at) {
         (Some(sequence), Some(at)) => {
             format!("sequence {sequence}, decided {} ago", ago(now, at.0))
         }
@@ -133,17 +139,17 @@ fn chain(status_report: &StatusReport, now: Timestamp) -> String {
     };
     for (name, value) in [("epoch", chain.epoch), ("view", chain.view)] {
         if let Some(value) = value {
-            told += &format!(", {name} {value}");
+            phrase += &format!(", {name} {value}");
         }
     }
-    told += &format!("; id {id}");
-    told
+    phrase += &format!("; id {id}");
+    phrase
 }
 
-fn members(status_report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
+fn members(report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
     let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
     let mut rows = vec![row(["POD", "HOST", "STATE", "LAG", "VERSION", "KEY", "RESTARTS", "NOTE"])];
-    rows.extend(status_report.members.iter().map(|member| {
+    rows.extend(report.members.iter().map(|member| {
         vec![
             member.pod.clone(),
             or_none(member.host.clone()),
@@ -158,19 +164,19 @@ fn members(status_report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
     rows
 }
 
-/// One line for each cluster.
-pub fn overview(status_reports: &[StatusReport]) -> String {
+/// Renders one line for each cluster.
+pub fn overview(reports: &[StatusReport]) -> String {
     let mut rows = vec![row(["NAMESPACE", "NAME", "READY", "QUORUM", "MAY FAIL", "STATUS"])];
-    rows.extend(status_reports.iter().map(|status_report| {
-        let counts = &status_report.quorum;
-        let number = |number: Option<i32>| number.map_or("?".to_owned(), |it| it.to_string());
+    rows.extend(reports.iter().map(|report| {
+        let counts = &report.quorum;
+        let number = |number: Option<i32>| number.map_or("?".to_owned(), |count| count.to_string());
         vec![
-            status_report.namespace.clone(),
-            status_report.name.clone(),
-            status_report.ready.to_owned(),
+            report.namespace.clone(),
+            report.name.clone(),
+            report.ready.to_owned(),
             format!("{} of {}", number(counts.participating), counts.required),
             number(counts.may_fail),
-            status_report.summary.clone(),
+            report.summary.clone(),
         ]
     }));
     columns(&rows)

@@ -1,3 +1,5 @@
+//! Tests of the status report. Each edits a healthy or captured snapshot, and checks the result.
+
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
@@ -14,7 +16,7 @@ fn at(text: &str) -> Timestamp {
 }
 
 /// The status of the node `ordinal` at `sequence`, which was decided at `decided`.
-fn answer(ordinal: usize, sequence: u64, decided: Timestamp) -> ReadResult<NodeStatus> {
+fn node_status(ordinal: usize, sequence: u64, decided: Timestamp) -> ReadResult<NodeStatus> {
     let status = json!({
         "name": format!("prod-{ordinal}"), "nodeId": ordinal, "keyFingerprint": format!("a{ordinal}"),
         "role": "Validator",
@@ -43,7 +45,7 @@ fn pod(ordinal: usize) -> (String, Pod) {
 }
 
 /// Four validators, all of them well.
-fn whole() -> Snapshot {
+fn healthy() -> Snapshot {
     let cluster: CretoCluster = serde_json::from_str(include_str!("samples/whole.json")).unwrap();
     let now = at("2026-12-17T20:00:00Z");
     let decided = at("2026-12-17T19:59:57Z");
@@ -63,14 +65,16 @@ fn whole() -> Snapshot {
         other_pods: Vec::new(),
         claims: Ok(Vec::new()),
         backups: Ok(Vec::new()),
-        node_statuses: (0..4).map(|at| (format!("prod-{at}"), answer(at, 1000, decided))).collect(),
+        node_statuses: (0..4)
+            .map(|at| (format!("prod-{at}"), node_status(at, 1000, decided)))
+            .collect(),
         used_bytes: Vec::new(),
     }
 }
 
 #[test]
 fn storage_shows_the_used_space_of_the_fullest_volume() {
-    let snapshot = Snapshot { used_bytes: vec![900 << 20, 3 << 30, 1 << 30], ..whole() };
+    let snapshot = Snapshot { used_bytes: vec![900 << 20, 3 << 30, 1 << 30], ..healthy() };
     let storage = super::facts::storage(&snapshot, None);
     assert!(storage.contains("3.0 GiB used"), "{storage}");
 }
@@ -95,7 +99,7 @@ fn captured(text: &str, now: &str) -> Snapshot {
         }),
         pods: Ok(pods.into_iter().map(|pod| (pod.name_any(), pod)).collect()),
         node_statuses: nodes.into_iter().map(|node| (node.name.clone(), Ok(node))).collect(),
-        ..whole()
+        ..healthy()
     }
 }
 
@@ -109,7 +113,8 @@ fn edit(snapshot: &mut Snapshot, ordinal: usize, path: &str, value: Value) {
 fn set_condition(snapshot: &mut Snapshot, kind: &str, status: &str, reason: &str, message: &str) {
     let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
     let condition = conditions.iter_mut().find(|condition| condition.type_ == kind).unwrap();
-    (condition.status, condition.reason) = (status.into(), reason.into());
+    condition.status = status.into();
+    condition.reason = reason.into();
     condition.message = message.into();
 }
 
@@ -119,7 +124,7 @@ fn commands(status_report: &StatusReport) -> Vec<&str> {
 
 #[test]
 fn a_whole_cluster_is_one_screen_with_nothing_to_do() {
-    let snapshot = whole();
+    let snapshot = healthy();
     let status_report = status_report(&snapshot);
     let page = page(&status_report, snapshot.now, false);
     let expected = "\
@@ -178,7 +183,7 @@ fn nodes_that_run_and_do_not_hear_each_other_point_to_the_network() {
 
 #[test]
 fn an_operator_that_stopped_makes_its_word_old_and_the_nodes_count() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.operator.as_mut().unwrap().renewed = Some(at("2026-12-17T19:50:00Z"));
     snapshot.connection_flags = " --context far".into();
     // The operator still claims that all is well; since then two nodes fell silent.
@@ -203,14 +208,14 @@ fn an_operator_that_stopped_makes_its_word_old_and_the_nodes_count() {
     assert!(first.contains("--context far -n creto-system"), "{first}");
 
     // Three that answer are a quorum, whatever the operator does.
-    snapshot.node_statuses.insert("prod-2".into(), answer(2, 1000, snapshot.now));
+    snapshot.node_statuses.insert("prod-2".into(), node_status(2, 1000, snapshot.now));
     let status_report = super::status_report(&snapshot);
     assert_eq!((status_report.ready, status_report.quorum.may_fail), ("True", Some(0)));
 }
 
 #[test]
 fn pods_that_do_not_run_are_a_fact_without_an_operator() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.operator = Err("no pod of an operator exists".into());
     snapshot.node_statuses.clear();
     for pod in ["prod-0", "prod-1"] {
@@ -232,8 +237,10 @@ fn pods_that_do_not_run_are_a_fact_without_an_operator() {
 
 #[test]
 fn a_single_node_cannot_move_the_chain() {
-    let mut snapshot = whole();
-    snapshot.node_statuses.insert("prod-3".into(), answer(3, 9_000, at("2026-12-17T20:00:00Z")));
+    let mut snapshot = healthy();
+    snapshot
+        .node_statuses
+        .insert("prod-3".into(), node_status(3, 9_000, at("2026-12-17T20:00:00Z")));
     let status_report = status_report(&snapshot);
     assert_eq!(status_report.chain.sequence, Some(1000));
     assert_eq!(status_report.chain.decided_at, Some(Time(at("2026-12-17T19:59:57Z"))));
@@ -241,7 +248,7 @@ fn a_single_node_cannot_move_the_chain() {
 
 #[test]
 fn a_node_that_crashes_is_named_with_its_end_and_its_log() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let container = json!({
         "name": "node", "ready": false, "restartCount": 5, "image": "", "imageID": "",
         "state": { "waiting": { "reason": "CrashLoopBackOff", "message": "back-off" } },
@@ -278,7 +285,7 @@ fn every_reason_to_wait_has_a_next_step() {
         ("Monitored", "False", "MonitoringUnavailable", "kubectl describe creto prod"),
         ("Progressing", "True", "RollingOut", "kubectl wait creto/prod"),
     ] {
-        let mut snapshot = whole();
+        let mut snapshot = healthy();
         set_condition(&mut snapshot, kind, status, reason, "the operator's sentence");
         let status_report = status_report(&snapshot);
         assert!(
@@ -299,7 +306,7 @@ fn blocked_backup_is_a_next_step_with_its_cause() {
     let spec = json!({ "cluster": "prod" });
     let backup = json!({ "metadata": { "name": "now" }, "spec": spec, "status": status });
     let snapshot =
-        Snapshot { backups: Ok(vec![serde_json::from_value(backup).unwrap()]), ..whole() };
+        Snapshot { backups: Ok(vec![serde_json::from_value(backup).unwrap()]), ..healthy() };
     let status_report = status_report(&snapshot);
     assert_eq!(commands(&status_report), ["kubectl describe cretobackup now -n team"]);
     assert!(status_report.next[0].why.contains("no such Secret"));
@@ -307,7 +314,7 @@ fn blocked_backup_is_a_next_step_with_its_cause() {
 
 #[test]
 fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.node_statuses.values_mut().flatten().for_each(|node| node.protocol = Some(2));
     set_condition(&mut snapshot, "Progressing", "False", "ProtocolPending", "all speak version 2");
     assert_eq!(commands(&status_report(&snapshot)), ["kubectl creto protocol prod 2 -n team"]);
@@ -318,7 +325,7 @@ fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
 #[test]
 fn storage_shows_the_forecast_and_a_volume_that_is_full_soon_is_the_next_step() {
     let with = |storage: Value| {
-        let mut snapshot = whole();
+        let mut snapshot = healthy();
         snapshot.cluster.status.as_mut().unwrap().storage =
             serde_json::from_value(storage).unwrap();
         status_report(&snapshot)
@@ -336,7 +343,7 @@ fn storage_shows_the_forecast_and_a_volume_that_is_full_soon_is_the_next_step() 
 
 #[test]
 fn a_rotation_names_whose_turn_has_yet_to_come() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let rotation = &mut snapshot.cluster.spec.keys.rotation;
     rotation.requested_at = Some(Time(at("2026-12-17T19:59:00Z")));
     let members = &mut snapshot.cluster.status.as_mut().unwrap().members;
@@ -349,7 +356,7 @@ fn a_rotation_names_whose_turn_has_yet_to_come() {
 
 #[test]
 fn taking_a_validator_away_costs_what_the_others_leave() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let cost = |snapshot: &Snapshot, pod: &str| Cost::of(&status_report(snapshot), pod);
     let one = cost(&snapshot, "prod-1");
     assert!(one.quorum_stays() && !one.pauses());
@@ -363,7 +370,7 @@ fn taking_a_validator_away_costs_what_the_others_leave() {
     assert!(same.quorum_stays() && !same.pauses());
 
     // A suspected one votes and may stop at any moment.
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.cluster.status.as_mut().unwrap().suspected = vec!["prod-0".into()];
     assert!(cost(&snapshot, "prod-1").pauses() && !cost(&snapshot, "prod-0").pauses());
     assert_eq!(status_report(&snapshot).quorum.may_fail, Some(0));
@@ -371,11 +378,12 @@ fn taking_a_validator_away_costs_what_the_others_leave() {
 
 #[test]
 fn whoever_runs_the_validator_of_another_owner_is_asked_about_it() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
     let members = &mut snapshot.cluster.status.as_mut().unwrap().members;
     let mut foreign = members[3].clone();
-    (foreign.name, foreign.role) = ("bob-0".into(), "Unreachable".into());
+    foreign.name = "bob-0".into();
+    foreign.role = "Unreachable".into();
     members.push(foreign);
     let steps = status_report(&snapshot).next;
     assert!(steps.iter().any(|step| step.why.contains("bob-0 is run by another owner")));
@@ -385,12 +393,13 @@ fn whoever_runs_the_validator_of_another_owner_is_asked_about_it() {
 
 #[test]
 fn an_owner_who_is_asked_to_sign_is_told_how_files_are_exchanged() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.cluster.spec.members = serde_json::from_value(json!({ "chain": "trade" })).unwrap();
     let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
-    let asked = conditions.iter_mut().find(|found| found.type_ == "Progressing").unwrap();
-    (asked.status, asked.reason) = ("True".into(), "SignatureAsked".into());
-    asked.message = "bob.order asks for the signature of this owner".into();
+    let progressing = conditions.iter_mut().find(|found| found.type_ == "Progressing").unwrap();
+    progressing.status = "True".into();
+    progressing.reason = "SignatureAsked".into();
+    progressing.message = "bob.order asks for the signature of this owner".into();
     let steps = status_report(&snapshot).next;
     let mut commands = steps.iter().filter_map(|step| step.command.as_ref());
     assert!(commands.any(|command| command.contains("creto ceremony prod")));
@@ -406,10 +415,10 @@ fn add_condition(snapshot: &mut Snapshot, kind: &str, status: &str, reason: &str
 
 #[test]
 fn no_unhealthy_condition_is_left_out_or_leaves_nothing_to_do() {
-    assert!(status_report(&whole()).has_nothing_to_do());
+    assert!(status_report(&healthy()).has_nothing_to_do());
     for rule in cretoai_crds::conditions::RULES {
         for status in ["True", "False", "Unknown"].into_iter().filter(|one| *one != rule.healthy) {
-            let mut snapshot = whole();
+            let mut snapshot = healthy();
             add_condition(
                 &mut snapshot,
                 rule.kind,
@@ -436,7 +445,7 @@ fn no_unhealthy_condition_is_left_out_or_leaves_nothing_to_do() {
 
 #[test]
 fn client_with_a_retiring_token_is_to_be_restarted_before_the_deadline() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     add_condition(&mut snapshot, "TokensCurrent", "False", "RetiringTokenInUse", "shipper");
     let conditions = &mut snapshot.cluster.status.as_mut().unwrap().conditions;
     conditions.last_mut().unwrap().last_transition_time = Time(snapshot.now);
@@ -447,7 +456,8 @@ fn client_with_a_retiring_token_is_to_be_restarted_before_the_deadline() {
 
 #[test]
 fn records_in_the_trash_have_a_number_and_a_date_and_a_disputed_cutoff_has_its_command() {
-    let (mut snapshot, date) = (whole(), "2027-01-08T00:00:00Z");
+    let mut snapshot = healthy();
+    let date = "2027-01-08T00:00:00Z";
     let trash = json!({ "records": 274, "since": "2027-01-01T00:00:00Z", "until": date });
     let archive = json!({ "place": "s3://a", "trash": trash, "problems": ["cutoff_disputed"] });
     snapshot.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
@@ -460,7 +470,7 @@ fn records_in_the_trash_have_a_number_and_a_date_and_a_disputed_cutoff_has_its_c
 
 #[test]
 fn unsaved_key_is_no_reason_to_withdraw_the_cutoff() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let archive = json!({ "place": "s3://a", "problems": ["cutoff_disputed"] });
     snapshot.cluster.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
     add_condition(&mut snapshot, "ContinuousArchiving", "False", "ArchivingFailed", "any wording");
@@ -473,14 +483,14 @@ fn unsaved_key_is_no_reason_to_withdraw_the_cutoff() {
 
 #[test]
 fn unprocessed_spec_is_something_to_wait_for() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.cluster.metadata.generation = Some(4);
     assert!(commands(&status_report(&snapshot))[0].contains("observedGeneration}'=4"));
 }
 
 #[test]
 fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let taint = cretoai_crds::conditions::out_of_service_command("host-2");
     snapshot.cluster.status.as_mut().unwrap().members[2].role = "Silent".into();
     add_condition(&mut snapshot, "HostsAvailable", "False", "HostLost", "any wording");
@@ -495,7 +505,7 @@ fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
     set_condition(&mut snapshot, "Degraded", "True", "MembersAbsent", "prod-2 is absent");
     assert_eq!(commands(&status_report(&snapshot)), [taint]);
 
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     let message =
         "0/4 nodes are available: 3 node(s) didn't match PersistentVolume's node affinity";
     let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": message });
@@ -511,7 +521,7 @@ fn advice_for_a_rejection_follows_its_reason_and_not_its_wording() {
         ("MetadataRejected", "kubectl edit creto"),
         ("OfALaterOperator", "kubectl edit creto"),
     ] {
-        let mut snapshot = whole();
+        let mut snapshot = healthy();
         snapshot.pods.as_mut().unwrap().remove("prod-3");
         set_condition(&mut snapshot, "Stalled", "True", "PodsRefused", "any wording");
         add_condition(&mut snapshot, "Admitted", "False", reason, "another wording");
@@ -538,7 +548,7 @@ fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
             "status": { "phase": "Pending", "containerStatuses": [container] },
         });
         let mut snapshot =
-            Snapshot { other_pods: vec![serde_json::from_value(pod).unwrap()], ..whole() };
+            Snapshot { other_pods: vec![serde_json::from_value(pod).unwrap()], ..healthy() };
         set_condition(&mut snapshot, "Progressing", "True", "Attesting", "any wording");
         assert!(
             commands(&status_report(&snapshot))[0].starts_with(command),
@@ -549,11 +559,11 @@ fn change_is_not_expected_to_pass_while_a_pod_does_not_start() {
 
 #[test]
 fn hibernated_chain_is_not_resumed_once_it_has_a_successor() {
-    let mut snapshot = whole();
+    let mut snapshot = healthy();
     snapshot.cluster.spec.hibernate = true;
     add_condition(&mut snapshot, "Hibernated", "True", "Hibernated", "any wording");
     let resumes = |snapshot: &Snapshot| {
-        commands(&status_report(snapshot)).iter().any(|it| it.contains("hibernate"))
+        commands(&status_report(snapshot)).iter().any(|command| command.contains("hibernate"))
     };
     assert!(resumes(&snapshot));
     add_condition(&mut snapshot, "Superseded", "True", "Hibernated", "any wording");
@@ -563,18 +573,19 @@ fn hibernated_chain_is_not_resumed_once_it_has_a_successor() {
 #[test]
 fn validators_that_are_older_than_the_operator_are_shown_and_fail_no_check() {
     for (nodes, is_older) in [("0.9.3", true), ("0.10.0, 0.9.3", true), ("0.10.0", false)] {
-        let mut snapshot = whole();
+        let mut snapshot = healthy();
         snapshot.operator.as_mut().unwrap().version = Some("0.10.0".into());
         snapshot.cluster.status.as_mut().unwrap().version = Some(nodes.into());
         let shown = status_report(&snapshot);
         assert_eq!(page(&shown, snapshot.now, false).contains("operator is 0.10.0"), is_older);
-        assert_eq!(shown.next, status_report(&whole()).next);
+        assert_eq!(shown.next, status_report(&healthy()).next);
     }
 }
 
 #[test]
 fn zone_that_reaches_no_other_gets_the_restore_as_its_last_resort() {
-    let (mut snapshot, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let mut snapshot = healthy();
+    let restore = "kubectl creto restore prod --lost-quorum -n team";
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
     snapshot.cluster.spec.backup = serde_json::from_value(backup).unwrap();
     set_condition(&mut snapshot, "QuorumAvailable", "Unknown", "NodesUnreachable", "2 of 4");
@@ -587,7 +598,8 @@ fn zone_that_reaches_no_other_gets_the_restore_as_its_last_resort() {
 
 #[test]
 fn lost_quorum_ends_with_the_restore_and_a_begun_one_has_no_other_step() {
-    let (mut snapshot, restore) = (whole(), "kubectl creto restore prod --lost-quorum -n team");
+    let mut snapshot = healthy();
+    let restore = "kubectl creto restore prod --lost-quorum -n team";
     let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
     snapshot.cluster.spec.backup = serde_json::from_value(backup).unwrap();
     assert!(!commands(&status_report(&snapshot)).contains(&restore));
