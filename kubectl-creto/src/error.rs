@@ -182,7 +182,7 @@ pub enum Error {
     },
     /// A backup takes longer than one wants to wait.
     #[error("CretoBackup {name} is still {phase}; --timeout was too short to see its end")]
-    BackupGoesOn {
+    BackupStillRunning {
         /// The name of the CretoBackup.
         name: String,
         /// How far it is.
@@ -285,7 +285,7 @@ impl Error {
     }
 
     /// Returns true if the API server may answer the same request a moment later.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Timeout { .. } => true,
             Self::Api { source, .. } => match &**source {

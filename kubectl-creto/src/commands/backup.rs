@@ -1,6 +1,6 @@
 //! `kubectl creto backup`: creates a CretoBackup, for which the operator then runs a backup Job.
 
-use super::{WriteOptions, tell_pause};
+use super::{WriteOptions, warn_if_paused};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -35,7 +35,7 @@ pub async fn backup(scope: &Scope, args: &Backup) -> Result<(), Error> {
     if cluster.spec.backup.is_none() {
         return Err(Error::NoDestination(args.name.clone()));
     }
-    tell_pause(&cluster);
+    warn_if_paused(&cluster);
 
     let name = format!("{}-{}", args.name, now?.strftime("%Y%m%dt%H%M%Sz"));
     let mut backup = CretoBackup::new(&name, CretoBackupSpec { cluster: args.name.clone() });
@@ -62,7 +62,7 @@ async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), 
         let status = match backup {
             Ok(backup) => backup.status.unwrap_or_default(),
             // The backup goes on without us.
-            Err(error) if error.is_passing() && Instant::now() < deadline => {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -91,7 +91,7 @@ async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), 
                 let name = name.to_owned();
                 return Err(match status.message.filter(|_| is_notable) {
                     Some(reason) => Error::BackupBlocked { name, why: reason },
-                    None => Error::BackupGoesOn { name, phase },
+                    None => Error::BackupStillRunning { name, phase },
                 });
             }
             _ => tokio::time::sleep(POLL_INTERVAL).await,

@@ -102,7 +102,7 @@ async fn await_copy(scope: &Scope, name: &str, timeout: Duration) -> Finding {
                     return finding.map_err(|problem| format!("{problem}; see `{status_command}`"));
                 }
             }
-            Err(error) if error.is_passing() => {}
+            Err(error) if error.is_transient() => {}
             Err(error) => return Err(format!("the copy: {error}")),
         }
 

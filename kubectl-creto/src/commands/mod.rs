@@ -132,7 +132,7 @@ fn confirm(yes: bool, write_options: WriteOptions, what: &str) -> Result<(), Err
 }
 
 /// Warns if the cluster is paused, because the operator then does not act on the command.
-fn tell_pause(cluster: &CretoCluster) {
+fn warn_if_paused(cluster: &CretoCluster) {
     if cluster.spec.paused {
         let name = cluster.name_any();
         eprintln!(

@@ -2,7 +2,7 @@
 //!
 //! The command sets an annotation, and the operator activates the version. That cannot be undone.
 
-use super::{WriteOptions, confirm, status_of, tell_pause};
+use super::{WriteOptions, confirm, status_of, warn_if_paused};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -39,7 +39,7 @@ pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
         return write_options.done(&what, &status_of(scope, name));
     }
 
-    tell_pause(&cluster);
+    warn_if_paused(&cluster);
     let risk = format!(
         "There is no way back: once protocol version {protocol} is in force, releases that do not \
          support it cannot run the chain of {name} any more."

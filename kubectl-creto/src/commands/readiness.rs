@@ -63,7 +63,7 @@ pub(super) async fn finish_restore(
                 show_progress(&status, &mut shown);
             }
             // The restore goes on without this command.
-            Err(error) if error.is_passing() => {}
+            Err(error) if error.is_transient() => {}
             Err(error) => return Err(error),
         }
 

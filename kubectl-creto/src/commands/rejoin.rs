@@ -1,7 +1,7 @@
 //! `kubectl creto rejoin POD`: lets a node that cannot catch up with its peers delete its records
 //! and continue from a snapshot. The command annotates the pod, and the operator tells the node.
 
-use super::{WriteOptions, confirm, node, replace::check_backfills, status_of, tell_pause};
+use super::{WriteOptions, confirm, node, replace::check_backfills, status_of, warn_if_paused};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -48,7 +48,7 @@ pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
         "{name} deletes its records {first} to {sequence} and continues from a snapshot, with the \
          same key. Records that neither another validator nor a backup has are lost."
     );
-    tell_pause(&snapshot.cluster);
+    warn_if_paused(&snapshot.cluster);
     confirm(args.yes, write_options, &risk)?;
 
     let metadata = json!({ "uid": pod.uid(), "annotations": { REJOIN_AT: sequence.to_string() } });

@@ -4,7 +4,7 @@
 //! operator swaps that into the validator set. The node copies the older records from its peers,
 //! which is called a backfill.
 
-use super::{Cost, WriteOptions, confirm, node, status_of, tell_pause};
+use super::{Cost, WriteOptions, confirm, node, status_of, warn_if_paused};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -87,7 +87,7 @@ pub async fn replace(scope: &Scope, args: &Replace) -> Result<(), Error> {
          key.{signing_note} The old key is void from then on; until then, anybody who has it \
          can still use it."
     );
-    tell_pause(&snapshot.cluster);
+    warn_if_paused(&snapshot.cluster);
     confirm(args.yes, write_options, &risk)?;
 
     let claims = scope.api::<PersistentVolumeClaim>();

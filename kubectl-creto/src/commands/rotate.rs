@@ -1,7 +1,7 @@
 //! `kubectl creto rotate`: requests new signing keys for validators by setting
 //! `spec.keys.rotation`. The operator then replaces the keys one at a time.
 
-use super::{WriteOptions, ownership::disown, status_of, tell_pause};
+use super::{WriteOptions, ownership::disown, status_of, warn_if_paused};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -41,7 +41,7 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
         }
     }
 
-    tell_pause(&cluster);
+    warn_if_paused(&cluster);
     if let Some(planned) =
         cluster.spec.keys.rotation.requested_at.as_ref().filter(|time| time.0 > now)
     {

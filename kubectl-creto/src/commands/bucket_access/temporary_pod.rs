@@ -124,7 +124,7 @@ pub(in crate::commands) async fn run(
         }
         sleep(POLL_INTERVAL).await;
         code = match wait_for_start(scope, &name).await {
-            Err(error) if error.is_passing() => None,
+            Err(error) if error.is_transient() => None,
             code => code?,
         };
     };

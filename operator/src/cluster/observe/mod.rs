@@ -202,10 +202,10 @@ pub async fn observe(
     zones::observe(client, &mut view).await?;
 
     // Some failures of pods and volume claims show only in Events.
-    let mut start_failures =
+    let mut failures =
         start_failures(client, &view.cluster.names.namespace, &pods.items, now).await;
     for pod in view.pods.values_mut() {
-        let hindrance = start_failures.remove(&pod.name);
+        let hindrance = failures.remove(&pod.name);
         let message = hindrance.map(|reason| format!("its container does not start: {reason}"));
         pod.failure = pod.failure.take().or(message);
     }
