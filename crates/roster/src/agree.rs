@@ -79,6 +79,7 @@ pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
         agreement.dissenters.extend(hashes.values().flatten().filter(|id| !nodes.contains(*id)));
     }
 
+    // The newest term that `w` nodes report is believed.
     let mut terms: BTreeMap<Term, usize> = BTreeMap::new();
     for report in reports.values() {
         let term = Term { epoch: report.epoch, view: report.view, leader: report.leader.clone() };
@@ -111,10 +112,12 @@ pub fn suspects(
         return Some(true);
     }
 
+    // A member is cleared by `w` nodes that have caught up, or by so many nodes of any kind that
+    // one of them is honest and in every quorum (`proves_absence`).
     let current = reports.values().filter(|report| !accuses(report) && report.has_caught_up());
     let is_cleared =
         current.count() >= quorum.w || reports.len() - accusers >= quorum.proves_absence();
-    is_cleared.then_some(false)
+    if is_cleared { Some(false) } else { None }
 }
 
 #[cfg(test)]

@@ -25,6 +25,10 @@
 //!   only while all others participate.
 //! - A person may accept the risk. Then one goes at a time although too few stay, or although the
 //!   newest template has not proven itself.
+//!
+//! A member has *settled* once it votes, keeps up and has been ready for a while. A pod template is
+//! *proven* once a member has settled with it. `planted!(..)` is false outside of mutation tests,
+//! where it switches on a deliberate bug, so read it as `false`.
 
 use crate::{
     participation::{Member, MemberState, Participation, described, is_connected_to},
@@ -184,8 +188,8 @@ impl Budget<'_> {
             return Ok(Allowance::Free);
         }
 
-        if let Some(sequence) =
-            self.participation.agreement.divided_at.filter(|_| !planted!(DividedIsRolled))
+        if let Some(sequence) = self.participation.agreement.divided_at
+            && !planted!(DividedIsRolled)
         {
             return Err(Denial::Divided(sequence));
         }
@@ -193,6 +197,8 @@ impl Budget<'_> {
             return Ok(Allowance::Free);
         }
 
+        // `w` nodes, of which one is honest, have to agree on a chain hash. If that many respond
+        // and still do not agree, the state of the chain is unknown.
         let report_count =
             self.participation.members.iter().filter(|member| member.report.is_some()).count();
         let agreed = self.participation.agreement.head.is_some() || planted!(DividedIsRolled);
@@ -205,8 +211,8 @@ impl Budget<'_> {
 
         // One disruption at a time, and only while the newest template works.
         let others = || self.participation.members.iter().filter(|member| member.id != id);
-        if let Some(member) =
-            others().find(|member| self.is_going(member)).filter(|_| !planted!(GoingIgnored))
+        if let Some(member) = others().find(|member| self.is_going(member))
+            && !planted!(GoingIgnored)
         {
             return Err(self.returning(member));
         }
@@ -215,6 +221,14 @@ impl Budget<'_> {
             return Err(self.too_few(target, 0));
         }
 
+        self.check_quorum(target)
+    }
+
+    /// Decides whether the chain can do without `target`, which may vote: because a connected
+    /// quorum stays, or because a pause is unavoidable or accepted. Assumes that no other pod is
+    /// going.
+    fn check_quorum(&self, target: &Member) -> Result<Allowance, Denial> {
+        let others = || self.participation.members.iter().filter(|member| member.id != target.id);
         let staying: Vec<&Member> = others().filter(|member| self.counts(member)).collect();
         let stay = staying.len();
         let quorum = self.participation.quorum;
@@ -225,8 +239,8 @@ impl Budget<'_> {
             return Ok(Allowance::QuorumStays);
         }
 
-        // No connected quorum stays. The remaining rules are the exceptions, and the reasons for a
-        // denial.
+        // No connected quorum stays. A chain that needs all `n` members could then never be
+        // updated, so it may pause, provided that the target responds and all the others count.
         let is_responding =
             matches!(target.state, MemberState::Participating | MemberState::CatchingUp);
         let all_stay = stay == quorum.n.saturating_sub(1) || planted!(PausesTwice);
@@ -241,6 +255,7 @@ impl Budget<'_> {
             return Err(self.returning(member));
         }
 
+        // Even if a person accepts a pause, only one member goes at a time.
         if self.accepted {
             return match others().find(|member| self.is_returning(member)) {
                 Some(member) if !planted!(AcceptsMany) => Err(self.returning(member)),
@@ -284,9 +299,9 @@ impl Budget<'_> {
 
         for member in newest().filter(|member| !self.is_settled(member)) {
             let is_excused = match member.state {
-                // Their volumes are at fault.
+                // The member's volume is at fault, not the template.
                 MemberState::Stale | MemberState::Foreign => !planted!(BadVolumeBlocks),
-                // A host may be at fault, or else a template that no other member runs well.
+                // The member's host is blamed only if another member runs the template well.
                 MemberState::Dissenting => proven || planted!(DissentIgnored),
                 _ => self.was_absent_before(member),
             };
@@ -295,21 +310,27 @@ impl Budget<'_> {
             }
 
             let is_returning = self.is_returning(member);
+            // The target is down anyway and the template may correct it, so it does not wait for a
+            // member that stays away.
             if !is_returning && is_broken(target) {
                 continue;
             }
 
             let restarted = member.pod.as_ref().is_some_and(|pod| pod.restarts > 0);
             if restarted && !planted!(RestartsIgnored) {
+                // A crash points at the template, unless that is proven and the pod is not recent.
                 if !proven || is_returning {
                     return Err(stalled(member));
                 }
             } else if is_returning && !planted!(UnprovenGoesOn) {
+                // The member may still settle, so the rollout only waits.
                 if planted!(NoMinimumTime) && member.votes() {
                     continue;
                 }
                 return Err(self.returning(member));
             } else if (!proven || lacks_pod(member)) && !self.accepted {
+                // The member stays away. The template is blamed if no member has settled with it,
+                // or if Kubernetes creates no pod from it.
                 return Err(stalled(member));
             }
         }
@@ -394,7 +415,8 @@ impl Budget<'_> {
     /// The absence must also precede the unproven templates, because an earlier pod may have had
     /// this one too, or one that was as bad.
     fn was_absent_before(&self, member: &Member) -> bool {
-        let template = |pod: &PodFacts| pod.template_ms.filter(|_| !planted!(EarlierPodIgnored));
+        let template =
+            |pod: &PodFacts| if planted!(EarlierPodIgnored) { None } else { pod.template_ms };
         let times = member.pod.as_ref().map(|pod| [pod.created_ms, template(pod)]);
         let first = times.into_iter().flatten().flatten().min();
         let absent = member

@@ -38,6 +38,7 @@ impl ProvenEpoch {
         Self {
             chain: genesis.chain_id(),
             left: Vec::new(),
+            // This is 0, or for a restored chain the last sequence of the chain that it continues.
             opened_at: genesis.opening(),
             used: fingerprints(&validators).collect(),
             admins_ever: validators.admins.keys.iter().map(PublicKey::fingerprint).collect(),

@@ -19,6 +19,9 @@
 //! - In a chain of several owners, nobody removes the validators of another owner, unless that
 //!   owner is to leave the chain. In a chain of one owner, validators that this owner does not run
 //!   leave.
+//!
+//! A member is suspected if the chain holds proof that it broke the protocol. `planted!(..)` is
+//! false outside of mutation tests, so read it as `false`.
 
 use crate::{
     participation::{MAX_LAG, Member, Participation, described},
@@ -172,7 +175,7 @@ pub fn pending_changes(
             pending_changes.order.is_none() && signing.is_none_or(|signing| signing == change);
         match reason_to_wait(participation, desired, change) {
             None if is_next => pending_changes.order = Some(change),
-            // It has its turn in the next epoch.
+            // The change is safe, but another one goes first. It has its turn in a later epoch.
             None => {}
             Some(wait_reason) => pending_changes.waits.push((change, wait_reason)),
         }
@@ -188,10 +191,9 @@ fn desired_changes(
     let stays = |ordinal: usize| ordinal < desired.count;
     let replaced = participation.members.iter().filter_map(|member| {
         let ordinal = member.ordinal.filter(|ordinal| stays(*ordinal))?;
-        desired
-            .joining_nodes
-            .contains_key(&ordinal)
-            .then_some(MembershipChange::Replace(member.id, ordinal))
+        // A joining node in a validator's own pod means that the pod has another key now.
+        let has_new_key = desired.joining_nodes.contains_key(&ordinal);
+        if has_new_key { Some(MembershipChange::Replace(member.id, ordinal)) } else { None }
     });
 
     let missing = (0..desired.count)
@@ -220,6 +222,8 @@ fn reason_to_wait(
     if let Some(sequence) = participation.agreement.divided_at {
         return Some(WaitReason::Divided(sequence));
     }
+    // The term is the epoch and leader that enough nodes agree on. If its epoch is another one, the
+    // polled validators may not be the current ones.
     if participation.agreement.term.as_ref().is_none_or(|term| term.epoch != desired.epoch) {
         return Some(WaitReason::Epoch(desired.epoch));
     }
@@ -228,26 +232,13 @@ fn reason_to_wait(
         MembershipChange::Add(ordinal) | MembershipChange::Replace(_, ordinal) => Some(ordinal),
         MembershipChange::Remove(_) => None,
     };
-    if let Some(ordinal) = joining_ordinal {
-        let Some(joining_node) = desired.joining_nodes.get(&ordinal) else {
-            return Some(WaitReason::NotAttested);
-        };
-        if let MembershipChange::Replace(id, _) = change {
-            let suspected = participation.member(id).is_some_and(|member| member.suspected);
-            let is_allowed = desired.replaces || (desired.replaces_suspects && suspected);
-            if !is_allowed {
-                return Some(WaitReason::NeedsManualReplacement);
-            }
-        }
-
-        let head = participation.agreement.head.as_ref().map_or(0, |head| head.sequence);
-        let follows = joining_node.epoch == Some(desired.epoch)
-            && joining_node.sequence.saturating_add(MAX_LAG) >= head;
-        if !follows && !planted!(BehindJoins) {
-            return Some(WaitReason::Behind { at: joining_node.sequence, head });
-        }
+    if let Some(ordinal) = joining_ordinal
+        && let Some(reason) = joining_node_waits(participation, desired, change, ordinal)
+    {
+        return Some(reason);
     }
 
+    // Nodes are added one by one: the validator that joined last has to vote first.
     if let MembershipChange::Add(_) = change
         && let Some(last) = desired.joined.and_then(|id| participation.member(id))
         && !last.votes()
@@ -261,9 +252,43 @@ fn reason_to_wait(
         MembershipChange::Replace(id, _) => (Some(id), 1),
         MembershipChange::Remove(id) => (Some(id), 0),
     };
-    // The volume of a validator that is replaced is gone already.
-    too_few(participation, leaving_id, joins)
-        .or_else(|| backfilling(participation, leaving_id.filter(|_| joins == 0)?))
+    if let Some(reason) = too_few(participation, leaving_id, joins) {
+        return Some(reason);
+    }
+
+    // Only a removal can lose records. The volume of a validator that is replaced is gone already.
+    match change {
+        MembershipChange::Remove(id) => backfilling(participation, id),
+        MembershipChange::Add(_) | MembershipChange::Replace(..) => None,
+    }
+}
+
+/// Returns why the node in pod `ordinal` cannot join by `change` yet. It must be attested, and must
+/// follow the chain closely. A replacement also needs the permission of the spec.
+fn joining_node_waits(
+    participation: &Participation,
+    desired: &DesiredMembership<'_>,
+    change: MembershipChange,
+    ordinal: usize,
+) -> Option<WaitReason> {
+    let Some(joining_node) = desired.joining_nodes.get(&ordinal) else {
+        return Some(WaitReason::NotAttested);
+    };
+    if let MembershipChange::Replace(id, _) = change {
+        let suspected = participation.member(id).is_some_and(|member| member.suspected);
+        let is_allowed = desired.replaces || (desired.replaces_suspects && suspected);
+        if !is_allowed {
+            return Some(WaitReason::NeedsManualReplacement);
+        }
+    }
+
+    let head = participation.agreement.head.as_ref().map_or(0, |head| head.sequence);
+    let follows = joining_node.epoch == Some(desired.epoch)
+        && joining_node.sequence.saturating_add(MAX_LAG) >= head;
+    if !follows && !planted!(BehindJoins) {
+        return Some(WaitReason::Behind { at: joining_node.sequence, head });
+    }
+    None
 }
 
 /// Returns true if `own` has older records than all `others`, one of which failed to backfill.
@@ -276,8 +301,8 @@ pub fn is_only_copy(own: History, others: &[History]) -> bool {
 
 /// Returns a reason to wait if another validator may still need the records of `leaving_id`.
 ///
-/// A backfill waits for absent validators, and a Byzantine one can stall it. Those may therefore
-/// go, provided that a validator with all their records stays.
+/// As a rule, nobody leaves during a backfill. But an absent or Byzantine validator could stall the
+/// backfill forever, so such a validator may leave if one with all its records stays.
 #[must_use]
 pub fn backfilling(participation: &Participation, leaving_id: NodeId) -> Option<WaitReason> {
     let staying =
@@ -286,15 +311,17 @@ pub fn backfilling(participation: &Participation, leaving_id: NodeId) -> Option<
     let Some((member, percent)) =
         staying().find_map(|member| Some((member, member.history.backfill_percent?)))
     else {
+        // Nobody backfills, so the validator stays only if it has the last copy of some records.
         let others: Vec<_> = staying().map(|member| member.history).collect();
-        // A Byzantine validator could claim the last copy forever.
+        // A suspected validator is not believed, because it could claim the last copy forever.
         let must_stay = leaving.serves_history()
             && !leaving.suspected
             && is_only_copy(leaving.history, &others);
         return must_stay.then(|| WaitReason::OnlyCopy(leaving.name.clone()));
     };
 
-    // The records of a validator that runs elsewhere are not known, and it keeps its volume.
+    // `oldest` is the sequence back to which a staying validator needs the records: 1, the first,
+    // if that is unknown. A validator that runs elsewhere keeps its volume, so any copy suffices.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
     let has_copy = staying().filter(|member| member.serves_history()).any(|member| {
         member.history.backfill_percent.is_none()

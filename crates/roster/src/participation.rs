@@ -6,6 +6,7 @@
 //!
 //! `w` is the weak quorum: so many validators that one of them is honest. A sequence is a record's
 //! position in the chain. A chain may have several owners, and only our own nodes can be polled.
+//! `planted!(..)` is false outside of mutation tests, so read it as `false`.
 
 use crate::{
     agree::{self, Agreement},
@@ -274,29 +275,14 @@ pub fn evaluate(
             _ => None,
         };
 
-        let terminating = observation.pod.as_ref().is_some_and(|pod| pod.terminating);
-        let (state, message) = match (&report, &observation.response) {
-            _ if validator.ordinal.is_none() => evaluator.other_owners_member(validator),
-            // It may respond until its process ends, but nobody may count on it any more.
-            (Some(_), _) if terminating => state_without_report(observation.pod.as_ref(), None),
-            (Some(report), _) => evaluator.state(validator, report),
-            (None, Some(PollResponse::Refused(reason))) => {
-                (MemberState::Foreign, Some(reason.clone()))
-            }
-            (None, response) => {
-                let (state, reason) =
-                    state_without_report(observation.pod.as_ref(), response.as_ref());
-                let is_evidence = observation.was_dissenting && !planted!(DissentForgotten);
-                if is_evidence && !state.cannot_vote() {
-                    still_dissenting(&reason.unwrap_or_default())
-                } else {
-                    (state, reason)
-                }
-            }
-        };
+        let (state, message) = evaluator.member_state(validator, observation, report.as_ref());
 
-        let suspected = agree::suspects(&reports, quorum, &validator.name)
-            .filter(|_| agreement.divided_at.is_none());
+        // `None` keeps the earlier verdict. Nothing is believed of a divided chain, in which `w`
+        // nodes each report conflicting chain hashes.
+        let is_divided = agreement.divided_at.is_some();
+        let suspected =
+            if is_divided { None } else { agree::suspects(&reports, quorum, &validator.name) };
+        let (connections, _) = evaluator.count_connections(validator);
         // A node that is still opening its store reports no history.
         let running = report.as_ref().filter(|report| report.role != Role::Waiting);
 
@@ -309,7 +295,7 @@ pub fn evaluate(
             message,
             version: report.as_ref().map(|report| report.version.clone()),
             suspected: suspected.unwrap_or(observation.was_suspected),
-            is_connected: evaluator.count_connections(validator).0 >= evaluator.needed()
+            is_connected: connections >= evaluator.needed()
                 || report.as_ref().is_some_and(|report| evaluator.reaches_other_owner(report)),
             history: running.map_or(observation.last_history, |report| report.history),
             report,
@@ -377,6 +363,37 @@ impl Evaluator<'_> {
         others.any(|other| is_connected_to(report, &other.name))
     }
 
+    /// Derives a member's state and message from the best source: our nodes' connections if another
+    /// owner runs it, else its own `report`, else its pod.
+    fn member_state(
+        &self,
+        validator: &Validator,
+        observation: &MemberObservation,
+        report: Option<&SelfReport>,
+    ) -> (MemberState, Option<String>) {
+        let terminating = observation.pod.as_ref().is_some_and(|pod| pod.terminating);
+        match (report, &observation.response) {
+            _ if validator.ordinal.is_none() => self.other_owners_member(validator),
+            // A terminating pod may still respond, but nobody may count on its vote any more.
+            (Some(_), _) if terminating => state_without_report(observation.pod.as_ref(), None),
+            (Some(report), _) => self.state(validator, report),
+            (None, Some(PollResponse::Refused(reason))) => {
+                (MemberState::Foreign, Some(reason.clone()))
+            }
+            (None, response) => {
+                let (state, reason) =
+                    state_without_report(observation.pod.as_ref(), response.as_ref());
+                // A member that contradicted the others stays evidence while it may still run.
+                let is_evidence = observation.was_dissenting && !planted!(DissentForgotten);
+                if is_evidence && !state.cannot_vote() {
+                    still_dissenting(&reason.unwrap_or_default())
+                } else {
+                    (state, reason)
+                }
+            }
+        }
+    }
+
     /// Derives the state of another owner's member from our nodes' connections to it.
     fn other_owners_member(&self, validator: &Validator) -> (MemberState, Option<String>) {
         let connections = self.reports.values().flat_map(|report| &report.peers);
@@ -402,6 +419,7 @@ impl Evaluator<'_> {
     fn lag(&self, report: &SelfReport) -> u64 {
         let sequences = report.peers.iter().map(|peer| peer.sequence);
         let Quorum { n, q, .. } = self.roster.quorum;
+        // Two quorums overlap in 2q - n members, one of which is honest. A node has n - 1 peers.
         let weak = (2 * q).saturating_sub(n).min(n.saturating_sub(1));
         believed(sequences, weak).unwrap_or_default().saturating_sub(report.sequence)
     }
@@ -450,6 +468,8 @@ impl Evaluator<'_> {
             return (MemberState::Isolated, Some(message));
         }
 
+        // A node that is not ready is itself at fault only if `w` others are ready. Otherwise the
+        // whole chain may lack a quorum.
         let others = self.reports.iter().filter(|(id, _)| **id != validator.id);
         let quorum_elsewhere =
             others.filter(|(_, report)| report.has_caught_up()).count() >= self.roster.quorum.w;
@@ -457,7 +477,8 @@ impl Evaluator<'_> {
             return (MemberState::Isolated, wait_message());
         }
 
-        (MemberState::Participating, wait_message().filter(|_| !report.ready))
+        let message = if report.ready { None } else { wait_message() };
+        (MemberState::Participating, message)
     }
 }
 

@@ -48,7 +48,8 @@ fn has_live_pod(member: &Member) -> bool {
     member.pod.as_ref().is_some_and(|pod| !pod.terminating)
 }
 
-/// Returns a member's priority, lowest first. Members that are kept as evidence come last.
+/// Returns a member's priority, lowest first: those that cast no vote, the suspected ones, the
+/// rest, and last those that are kept as evidence. `planted!` is false outside of mutation tests.
 fn rank(member: &Member) -> u8 {
     match member.state {
         MemberState::Foreign | MemberState::Dissenting => 3,

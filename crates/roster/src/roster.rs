@@ -22,8 +22,9 @@ pub struct Validator {
 
 /// Returns how many of our pods have to report a fact for it to be believed.
 ///
-/// That is a weak quorum, of which one is honest. But if our pods alone are no quorum, the chain
-/// can make progress while fewer than that respond, so each one is believed.
+/// That is the weak quorum `w`: so many validators that one is honest. But if our pods are fewer
+/// than the quorum `q` that a decision needs, the chain can make progress while fewer than `w` of
+/// them respond. A single pod is then believed.
 #[must_use]
 pub fn needed(validators: &Validators, is_pod: impl Fn(&str) -> bool) -> usize {
     let Quorum { q, w, .. } = validators.quorum();

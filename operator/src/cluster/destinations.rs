@@ -35,8 +35,8 @@ pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
 
 /// Returns true if another earlier destination follows the [`source`].
 ///
-/// It may have a longer anchor log, which signing now would fork. An anchor is a chain hash that a
-/// witness has noted.
+/// That destination may have a longer log of anchors (chain hashes that a witness has noted), which
+/// the archiver would fork if it signed a new anchor now.
 pub(crate) fn has_later_source(known: &[Destination], backup: &Backup) -> bool {
     known.iter().filter(|destination| is_earlier(destination, backup)).count() > 1
 }
@@ -50,7 +50,9 @@ pub(crate) fn updated(
     has_history: bool,
 ) -> Vec<Destination> {
     let earlier = known.iter().filter(|destination| is_earlier(destination, backup));
-    let mut list: Vec<_> = earlier.skip(usize::from(has_history)).cloned().collect();
+    // The source is the first earlier destination, and is dropped once it is copied.
+    let copied = usize::from(has_history);
+    let mut list: Vec<_> = earlier.skip(copied).cloned().collect();
 
     let location = backup.destination.location();
     if is_archived || known.iter().any(|destination| is_at(destination, &location)) {

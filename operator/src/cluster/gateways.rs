@@ -71,6 +71,7 @@ impl Gateways {
             // Every supported release reports its protocol version.
             Ok(Some(report)) if report.protocol.is_some() => self.reports.push(report),
             Err(_) if is_leaving => self.unconfirmed.push(format!("{name} on Node {host}")),
+            // The message about a release that is too old is not overwritten.
             _ if self.is_too_old => {}
             Ok(_) => {
                 self.is_too_old = true;
@@ -106,7 +107,8 @@ impl Gateways {
     /// Returns true if gateways run, and all of them confirm that they refuse writes.
     pub(crate) fn are_fenced(&self) -> bool {
         self.is_reported()
-            && self.diagnostics.iter().map(|gateway| gateway.fenced).min() == Some(true)
+            && !self.diagnostics.is_empty()
+            && self.diagnostics.iter().all(|gateway| gateway.fenced)
     }
 
     /// Returns the condition QueriesValid, which is present only while it is False. The outer

@@ -36,7 +36,8 @@ impl Preflight {
     }
 }
 
-/// Evaluates the nodes that were attested in this reconcile. Returns `None` if none was measured.
+/// Evaluates the nodes that proved their identity (were attested) in this reconcile. Returns `None`
+/// if none was measured.
 #[must_use]
 pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     let measured = view.reports.iter().filter_map(|(ordinal, report)| match report {
@@ -69,6 +70,7 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     }
 
     let pairs = pairs(&measured);
+    // The ranges are lengths of the longest datagram that passed: none, or too short for QUIC.
     let blocked = name_pairs(view, &pairs, 0..1);
     let narrow = name_pairs(view, &pairs, 1..NEEDED_DATAGRAM);
     let fixes = [

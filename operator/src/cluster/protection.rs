@@ -97,13 +97,16 @@ fn narrowed(
         let has = if is_prefix { has_prefix } else { has_topic };
         let mut own = names(client).unwrap_or_default();
         own.retain(|name| may_add(name, is_prefix) || before.is_some_and(|old| has(old, name)));
+        // If a wider grant was withheld above, the earlier names that it covers must stay.
         let mut earlier = before.and_then(names).unwrap_or_default();
         earlier.retain(|name| has(client, name) && !own.contains(name));
         [own, earlier].concat()
     };
 
-    let topic_prefixes = Some(select(true)).filter(|prefixes| !prefixes.is_empty());
-    ApiClient { topics: Some(select(false)), topic_prefixes, ..client.clone() }
+    let permitted_prefixes = select(true);
+    let permitted_topics = select(false);
+    let topic_prefixes = Some(permitted_prefixes).filter(|prefixes| !prefixes.is_empty());
+    ApiClient { topics: Some(permitted_topics), topic_prefixes, ..client.clone() }
 }
 
 /// Returns `client` without some roles. A client needs a role, so if none would remain, it loses
@@ -155,7 +158,9 @@ impl MissingRules {
             return client.clone();
         }
 
-        // A token has one set of topics for all its roles, and cannot have all topics but one.
+        // Withholding only `new_topics` is impossible in two cases, and then the role `submit` is
+        // withheld instead. A token has one set of topics for all its roles, so a topic that the
+        // client had for another role has to stay. And a token cannot have all topics but one.
         let had_role = before.is_some_and(|old| has_role(old, SUBMIT));
         let had_topic =
             before.is_some_and(|old| new_topics.iter().any(|topic| has_topic(old, topic)));
@@ -197,7 +202,8 @@ fn with_earlier_reads(client: &ApiClient, before: Option<&ApiClient>) -> ApiClie
             || client.topic_prefixes.iter().flatten().any(|prefix| !has_prefix(old, prefix))
     };
     if has_role(&client, READ) && before.is_some_and(is_wider) {
-        return narrowed(&client, before, |_, _| false);
+        let add_nothing = |_name: &str, _is_prefix: bool| false;
+        return narrowed(&client, before, add_nothing);
     }
     client
 }

@@ -78,7 +78,8 @@ pub fn objects(
         numeric_target_port: target_port.is_some_and(Value::is_number),
         claim_size: stateful_set.map_or(Some(&size), StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),
-        // If fewer than w nodes report no configuration, all of these may be faulty.
+        // Nodes that report no configuration cannot reload one. That is believed only from `w` of
+        // them (the weak quorum), because fewer may all be faulty.
         nodes_reload: view.reports.values().filter(lacks_config).count() < quorum.w,
         requires_zone_spread: zone_spread::is_required(view),
         min_zones: zone_spread::min_zones(view),
@@ -91,11 +92,13 @@ pub fn objects(
             _ => desired,
         })
         .filter_map(|desired| {
+            // An object is skipped if the API server lacks its API. `unavailable` reports that.
             let api = desired.key.kind.optional_api();
             if api.is_some_and(|api| !view.apis.contains(api)) {
                 return None;
             }
 
+            // An early return skips the object. Otherwise `drift` is the manual edit, if any.
             let drift = match view.live.get(&desired.key) {
                 // A route is created only once every pod behind it requires tokens.
                 None if desired.key.kind == Kind::HTTPRoute
@@ -115,6 +118,7 @@ pub fn objects(
                 }),
             };
 
+            // Some changes of the StatefulSet need other steps than a plain write.
             let steps = stateful_set::instead_of_apply(view, &params, &desired);
             Some(steps.unwrap_or_else(|| vec![Step::Apply { desired: Box::new(desired), drift }]))
         })

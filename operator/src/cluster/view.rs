@@ -1,10 +1,9 @@
 //! The input of one reconcile: [`crate::cluster::observe`] fills it, and the plan and the status
 //! read it. Nothing here does I/O.
 //!
-//! A chain starts with its genesis, a signed document that names the first validators; creating it
-//! is the bootstrap. Each change of the validators (a reconfiguration) is signed with the admin key
-//! and begins a new epoch. An epoch is proven once its signatures are verified from the genesis on.
-//! A chain may have several owners, each of whom runs some of its validators.
+//! A chain's genesis names its first validators, and creating it is the bootstrap. Each change of
+//! the validators begins a new epoch, which is proven once its signatures are verified from the
+//! genesis on. A proven epoch is confirmed once enough nodes report it as their current one.
 //!
 //! Nodes may lie, so a fact about the chain is believed only if `w` of them report it. `w` is the
 //! weak quorum: so many validators that one of them is honest.
@@ -37,6 +36,9 @@ use std::{
 /// The operator's clock is reported as wrong only if it differs from the nodes' by more than this.
 const CLOCK_OFF_MS: u64 = 5_000;
 
+/// The fewest validators that survive the loss of a zone, under protocol 4.
+const ZONE_TOLERANT_REPLICAS: usize = 6;
+
 /// All that one reconcile has observed of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
@@ -56,7 +58,7 @@ pub struct ClusterView {
     pub genesis: GenesisConfigMap,
     /// The restore request that is recorded on the genesis.
     pub restored_from: Option<String>,
-    /// The safeguards that are recorded on the genesis, as JSON.
+    /// The settings that protect the ledger, as the genesis ConfigMap records them in JSON.
     pub noted_safeguards: Option<String>,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
@@ -158,7 +160,8 @@ pub enum GenesisConfigMap {
     },
 }
 
-/// The files that the owners of a chain exchange.
+/// The files by which the owners of a shared chain agree on its genesis and its changes. Each owner
+/// runs some of the validators and holds one of the admin keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ceremony {
     /// The validators and the admin key of each owner.
@@ -210,7 +213,7 @@ pub struct Volume {
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// The value of the annotation [`BASE_TEMPLATE`].
+    /// The annotation [`BASE_TEMPLATE`], by which the operator marks a pod as up to date.
     pub stamp: Option<String>,
     /// The pod's name.
     pub name: String,
@@ -342,7 +345,8 @@ impl ClusterView {
             if status.bootstrapped { self.protocol() } else { pinned.or(Some(PROTOCOL_4)) };
         let is_requested = spec.zones >= Some(2) || *pinned >= Some(PROTOCOL_4);
         spec.topology_spread_constraints.is_empty()
-            && (is_requested || (*replicas >= 6 && protocol >= Some(PROTOCOL_4)))
+            && (is_requested
+                || (*replicas >= ZONE_TOLERANT_REPLICAS && protocol >= Some(PROTOCOL_4)))
     }
 
     /// Returns the image that the nodes of the running chain ran last, in preference to one that
@@ -360,7 +364,7 @@ impl ClusterView {
     pub fn protocol(&self) -> Option<u32> {
         let known =
             self.cluster.status.protocol_version.and_then(|version| u32::try_from(version).ok());
-        let proven = self.epoch.as_ref().filter(|_| self.confirms_epoch(false));
+        let proven = if self.is_epoch_confirmed() { self.epoch.as_ref() } else { None };
         known.max(proven.map(|epoch| epoch.validators.protocol))
     }
 
@@ -392,6 +396,7 @@ impl ClusterView {
         let members = &genesis.genesis.members;
         let of_genesis = || members.iter().filter_map(|member| ordinal(&member.name)).collect();
 
+        // The annotation wins while the proven epoch is known to be outdated.
         let recorded = recorded.clone();
         let known = if self.lacks_epochs() { recorded.or(proven) } else { proven.or(recorded) };
         known.unwrap_or_else(of_genesis)
@@ -455,12 +460,26 @@ impl ClusterView {
 
         let confirms = |report: &&Report| match report {
             Report::Status(status) => {
-                status.epoch == number
-                    && (!stable || number == 0 || status.stable > epoch.opened_at.0)
+                // No change precedes the first epoch, so it needs no checkpoint.
+                let is_stable = number == 0 || status.stable > epoch.opened_at.0;
+                status.epoch == number && (!stable || is_stable)
             }
             _ => false,
         };
         self.reports.values().filter(confirms).count() >= self.needed(&epoch.validators)
+    }
+
+    /// Returns true if `w` validators are in the proven epoch.
+    fn is_epoch_confirmed(&self) -> bool {
+        let needs_stable_checkpoint = false;
+        self.confirms_epoch(needs_stable_checkpoint)
+    }
+
+    /// Returns true if `w` validators have a stable checkpoint in the proven epoch, which shows
+    /// that the chain continues with that epoch's validators.
+    fn is_epoch_stable(&self) -> bool {
+        let needs_stable_checkpoint = true;
+        self.confirms_epoch(needs_stable_checkpoint)
     }
 
     /// Returns how many nodes have to report a fact for it to be believed.
@@ -525,7 +544,7 @@ impl ClusterView {
     /// would get them because of their names, and write to their volumes.
     #[must_use]
     pub fn foreign_claims(&self) -> BTreeMap<usize, &str> {
-        // The claim of a validator may have been recreated manually.
+        // The claim of a validator is never foreign, because a person may have recreated it.
         let validators = match self.genesis {
             GenesisConfigMap::Present { .. } => self.validators(),
             _ => BTreeSet::new(),
@@ -553,20 +572,22 @@ impl ClusterView {
             foreign.first_key_value().map_or(self.cluster.replicas, |(first, _)| *first);
         let needed = requested.max(count_covering(&mut self.validators().into_iter()));
 
-        // Anybody may have scaled the StatefulSet.
+        // The live count is capped, because anybody may have scaled the StatefulSet.
         let live = self.stateful_set().and_then(StatefulSet::replicas).unwrap_or_default();
         let live = live.min(MAX_MEMBERS);
 
         if !matches!(self.genesis, GenesisConfigMap::Present { .. }) {
             return self.cluster.replicas;
         }
-        let Some(epoch) = self.epoch.as_ref().filter(|_| self.confirms_epoch(false)) else {
-            return needed.max(live);
+        // A later epoch may have more validators, so no pod goes until the epoch is confirmed.
+        let epoch = match &self.epoch {
+            Some(epoch) if self.is_epoch_confirmed() => epoch,
+            _ => return needed.max(live),
         };
 
         let is_retired =
             |ordinal: &usize| self.volumes.get(ordinal).is_none_or(|volume| volume.retired);
-        let must_stay = |ordinal: &usize| !self.confirms_epoch(true) || !is_retired(ordinal);
+        let must_stay = |ordinal: &usize| !self.is_epoch_stable() || !is_retired(ordinal);
         let left = epoch.left.iter().filter_map(|name| self.cluster.names.ordinal(name));
         needed.max(count_covering(&mut left.filter(must_stay)).min(live))
     }

@@ -33,6 +33,9 @@ use kube::{
 use serde_json::json;
 use std::collections::BTreeMap;
 
+/// The most characters of a node's version that are recorded.
+const MAX_VERSION_CHARS: usize = 64;
+
 /// Returns the metadata of an object that is created once. Until the chain is bootstrapped, the
 /// object is garbage-collected with the CretoCluster.
 pub(super) fn metadata(view: &ClusterView, name: &str) -> ObjectMeta {
@@ -203,15 +206,18 @@ async fn store_genesis(
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.insert(CLUSTER_UID.to_string(), created_for.to_owned());
 
-    // All pods run this image, because all of them were attested.
+    // All pods run this image, because a genesis is created only once every pod's node has proven
+    // its identity (is attested).
     let image = view.cluster.status.image.as_deref().or_else(|| view.stateful_set()?.image());
     if let Some(image) = image {
         annotations.insert(IMAGE.to_string(), image.to_owned());
     }
 
-    // For a genesis that is recovered from the nodes, the spec may no longer say what was restored.
-    if let Some(request) =
-        recovery::annotation(view).filter(|_| view.genesis == GenesisConfigMap::Missing)
+    // Only a new chain records the restore request. If the genesis was recovered from the nodes,
+    // the spec may no longer say what was restored.
+    let is_new_chain = view.genesis == GenesisConfigMap::Missing;
+    if let Some(request) = recovery::annotation(view)
+        && is_new_chain
     {
         annotations.insert(RESTORED_FROM.to_string(), request);
     }
@@ -222,7 +228,10 @@ async fn store_genesis(
         _ => None,
     });
     if let Some(version) = view.cluster.status.bootstrap_version.as_ref().or(attested) {
-        annotations.insert(BOOTSTRAP_VERSION.to_string(), version.chars().take(64).collect());
+        annotations.insert(
+            BOOTSTRAP_VERSION.to_string(),
+            version.chars().take(MAX_VERSION_CHARS).collect(),
+        );
     }
 
     let config_map = ConfigMap {

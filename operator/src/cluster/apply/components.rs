@@ -145,9 +145,12 @@ pub(crate) async fn apply(
                 let namespace = &cluster.names.namespace;
                 let cluster = &cluster.names.cluster;
                 warn!(namespace, cluster, ?component, "a write failed; retrying: {error:#}");
-                // In all other components, a later write depends on the earlier ones.
+                // The writes of the schedule and of the metadata are independent of each other. In
+                // any other component a write depends on the earlier ones, so the rest are skipped.
                 let is_independent = is_schedule || component == Component::Metadata;
-                stopped.extend((!is_independent).then_some(component));
+                if !is_independent {
+                    stopped.push(component);
+                }
                 applied.errors.push((component, error));
             }
         }
@@ -258,8 +261,8 @@ async fn log_admin_events(
         client.log_admin_events(request).await.context(pod)
     };
 
-    // An owner of only a part of the validators cannot require more confirmations than it has
-    // nodes.
+    // One confirmation more than nodes may be faulty includes an honest one. An owner of only a
+    // part of the validators cannot require more confirmations than it has nodes.
     let needed = usize::try_from(quorum.fault_tolerance + 1)?.min(clients.len()).max(1);
     let requests: Vec<_> = clients.into_iter().map(send).collect();
     timeout(ADMIN_EVENT_TIMEOUT, confirm(requests, needed))

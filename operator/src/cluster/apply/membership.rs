@@ -9,7 +9,7 @@
 use super::{
     Notice, StepError, api_error,
     ceremony::write,
-    merging,
+    merging, node_client,
     sign::{former_admin, sign, sign_as_former},
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
         view::AdminKey,
     },
     names::{RETIRED, VALIDATORS},
-    nodes::{Contact, NodeError},
+    nodes::{Contact, NodeClient, NodeError},
     spec::Cluster,
 };
 use cretoai_control::client::ControlError;
@@ -65,7 +65,7 @@ async fn upgrade_consents(
     change: &Change,
 ) -> Result<Vec<Signature>, StepError> {
     let Change::Upgrade { protocol } = change else { return Ok(Vec::new()) };
-    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let nodes = node_client(observation)?;
 
     let mut consents = Vec::new();
     for node in validators(&observation.view, epoch) {
@@ -87,8 +87,8 @@ async fn collect_consents(
     epoch: &ProvenEpoch,
     reconfiguration: &Reconfiguration,
 ) -> Result<ConsentedChange, StepError> {
-    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-    let refused = |node: &Contact| {
+    let nodes = node_client(observation)?;
+    let to_rejection = |node: &Contact| {
         let what = format!("asking {} to agree to its new key", node.pod);
         move |source| StepError::ReconfigurationRejected { what, source }
     };
@@ -103,7 +103,7 @@ async fn collect_consents(
         }
         ReconfigurationKind::Joins(change, node) => {
             let consent = nodes.consent(node, reconfiguration.epoch, change).await;
-            let (ready, consent) = consent.map_err(refused(node))?;
+            let (ready, consent) = consent.map_err(to_rejection(node))?;
             Ok(ConsentedChange { change: change.clone(), ready, consents: vec![consent] })
         }
         ReconfigurationKind::Owners(admins) => {
@@ -117,7 +117,7 @@ async fn collect_consents(
         }
         ReconfigurationKind::NewKey(id, node) => {
             let next = nodes.rotate(node, reconfiguration.epoch, *id).await;
-            let (key, consents) = next.map_err(refused(node))?;
+            let (key, consents) = next.map_err(to_rejection(node))?;
             Ok(ConsentedChange { change: Change::Rotate { id: *id, key }, ready: None, consents })
         }
         ReconfigurationKind::NewAdmin(key) => {
@@ -127,6 +127,7 @@ async fn collect_consents(
                 admin.clone_from(key);
             }
 
+            // The next admin key consents. `reconfigure` has the former one sign afterwards.
             let change = Change::RotateAdmins(admins.clone());
             let message = Reconfig::new(reconfiguration.epoch, 0, change.clone());
             let message = message.consent_message(epoch.chain, None);
@@ -204,6 +205,7 @@ pub(super) async fn request_signatures(
     let reconfig = valid_for(&observation.clock, SIGNED_WITHIN_MS, reconfiguration, change);
     let message = reconfig.signing_message(epoch.chain);
     let admins = sign(client, observation, &policy_with(key, epoch), &message).await?;
+    // `sign` returns no signature if the policy does not include this owner's key.
     if admins.is_empty() {
         return Err(StepError::AdminKeyChanged);
     }
@@ -260,8 +262,9 @@ pub(super) async fn reconfigure(
     observation: &Observation,
     reconfiguration: &Reconfiguration,
 ) -> Result<Option<Notice>, StepError> {
-    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let nodes = node_client(observation)?;
     let (key, epoch) = key_and_epoch(observation)?;
+    // The observed key has to be an admin's, unless this very change is to make it one.
     let replaces_admin = matches!(reconfiguration.change, ReconfigurationKind::NewAdmin(_));
     if !replaces_admin && !epoch.validators.admins.holds(key) {
         return Err(StepError::AdminKeyChanged);
@@ -272,27 +275,9 @@ pub(super) async fn reconfigure(
     let started = Instant::now();
     let signed = signed(client, observation, epoch, reconfiguration, consented).await?;
 
-    // Submit it to a weak quorum (w validators). At least one of them is honest and passes it on.
-    let recipients = reconfiguration.validators.iter().take(epoch.validators.quorum().w);
-    let responses =
-        join_all(recipients.map(|validator| nodes.reconfigure(validator, &signed))).await;
+    submit(nodes.as_ref(), epoch, reconfiguration, &signed).await?;
 
-    // A node that did not respond may have accepted it, so only explicit rejections are final.
-    let is_rejection = |response: &Result<(), NodeError>| {
-        matches!(response, Err(NodeError::Control(ControlError::Refused { .. })))
-    };
-    let all_rejected = responses.iter().all(is_rejection);
-    if responses.iter().all(Result::is_err)
-        && let Some(source) = responses.into_iter().find_map(Result::err)
-    {
-        let what = format!("submitting the reconfiguration ({})", reconfiguration.description);
-        return Err(if all_rejected {
-            StepError::ReconfigurationRejected { what, source }
-        } else {
-            StepError::Node { what, source }
-        });
-    }
-
+    // A node may lie, so the next epoch is believed only once `needed` validators report it.
     let needed = observation.view.needed(&epoch.validators);
     while started.elapsed() < RECONFIGURATION_VALIDITY {
         tokio::time::sleep(EPOCH_POLL_INTERVAL).await;
@@ -322,6 +307,37 @@ pub(super) async fn reconfigure(
     Err(StepError::NotExecuted(reconfiguration.description.clone()))
 }
 
+/// Sends a signed reconfiguration to a weak quorum: so many validators that one of them is honest
+/// and passes it on. Fails only if none of them accepts it.
+async fn submit(
+    nodes: &dyn NodeClient,
+    epoch: &ProvenEpoch,
+    reconfiguration: &Reconfiguration,
+    signed: &SignedReconfig,
+) -> Result<(), StepError> {
+    let weak_quorum = epoch.validators.quorum().w;
+    let recipients = reconfiguration.validators.iter().take(weak_quorum);
+    let responses =
+        join_all(recipients.map(|validator| nodes.reconfigure(validator, signed))).await;
+
+    // A node that did not respond may have accepted it, so only explicit rejections are final.
+    let is_rejection = |response: &Result<(), NodeError>| {
+        matches!(response, Err(NodeError::Control(ControlError::Refused { .. })))
+    };
+    let all_rejected = responses.iter().all(is_rejection);
+    if responses.iter().all(Result::is_err)
+        && let Some(source) = responses.into_iter().find_map(Result::err)
+    {
+        let what = format!("submitting the reconfiguration ({})", reconfiguration.description);
+        return Err(if all_rejected {
+            StepError::ReconfigurationRejected { what, source }
+        } else {
+            StepError::Node { what, source }
+        });
+    }
+    Ok(())
+}
+
 /// Tells the validators to let these learners copy the chain.
 ///
 /// A validator that does not respond is told in the next reconcile. Any other one will do
@@ -331,7 +347,7 @@ pub(super) async fn admit_learners(
     members: &[Contact],
     learners: &[PublicKey],
 ) -> Result<(), StepError> {
-    let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+    let nodes = node_client(observation)?;
     let requests = members.iter().map(|member| nodes.admit_learners(member, learners));
     for (member, response) in members.iter().zip(join_all(requests).await) {
         if let Err(error) = response {

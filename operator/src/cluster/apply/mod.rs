@@ -5,8 +5,9 @@
 //! pod is removed only by its UID, and is evicted rather than deleted if the quorum depends on it.
 //! So a second operator, or this one after a crash, does no harm.
 //!
-//! The genesis is the signed document that starts a chain. A reconfiguration changes the chain's
-//! validators or admins, and begins a new epoch. The admin key signs both.
+//! Each variant of [`Step`] says what it does. The genesis is the signed document that starts a
+//! chain. A reconfiguration changes the chain's validators or admins. The admin key signs both,
+//! whereas the control key authenticates the operator to the nodes.
 
 mod bootstrap;
 mod ceremony;
@@ -28,7 +29,7 @@ use crate::{
     },
     failure::Failure,
     names::{IMAGE, MANAGER, RETRY, SAFEGUARDS},
-    nodes::NodeError,
+    nodes::{Contact, NodeClient, NodeError},
     resources::{Key, Kind},
 };
 use bootstrap::{
@@ -37,7 +38,7 @@ use bootstrap::{
 };
 use ceremony::{sign_genesis, write_offer};
 use cretoai_control::keys::KeyError;
-use cretoai_types::GenesisError;
+use cretoai_types::{GenesisError, SignedGenesis};
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
@@ -55,6 +56,7 @@ use membership::{
     request_signatures, sign_reconfiguration,
 };
 use serde_json::json;
+use std::sync::Arc;
 
 /// The HTTP status of an eviction that a PodDisruptionBudget forbids.
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -63,7 +65,7 @@ const TOO_MANY_REQUESTS: u16 = 429;
 #[derive(Debug, Default)]
 pub struct ApplyResult {
     /// The errors of the steps that failed.
-    pub errors: Vec<std::sync::Arc<StepError>>,
+    pub errors: Vec<Arc<StepError>>,
     /// Whether the steps began to fail only recently, so that a retry may succeed soon.
     pub retries: bool,
     /// Why the API server did not evict the pod that was to be replaced.
@@ -154,7 +156,8 @@ pub enum StepError {
         /// The reason.
         reason: String,
     },
-    /// The step needs the admin key or the control key, which is not the one that the plan assumed.
+    /// The observation lacks a key that the plan assumed: the admin key or, despite the name, the
+    /// control key. The next reconcile reads the keys and plans again.
     #[error("the admin key or the control key changed meanwhile; retrying")]
     AdminKeyChanged,
     /// The nodes' attestations do not make a valid genesis.
@@ -214,20 +217,17 @@ pub async fn apply(
             remove(client, namespace, key, uid).await?;
             Ok(None)
         }
-        Step::SetRetention { part, goes } => {
-            set_retention(client, &observation.view.cluster, part, *goes).await?;
+        Step::SetRetention { part, goes: delete_with_cluster } => {
+            set_retention(client, &observation.view.cluster, part, *delete_with_cluster).await?;
             Ok(None)
         }
         Step::RetryPods { now_ms } => {
-            let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
-            let patch = json!({ "metadata": { "annotations": { RETRY: now_ms.to_string() } } });
-            let name = &observation.view.cluster.names.cluster;
-            sets.patch_metadata(name, &merging(), &Patch::Merge(&patch))
-                .await
-                .map_err(api_error("retrying pod creation"))?;
+            retry_pods(client, namespace, &observation.view.cluster.names.cluster, *now_ms).await?;
             Ok(None)
         }
         Step::CreateGenesis(genesis) => create_genesis(client, observation, genesis).await,
+        // A chain of several owners starts in three steps. Each owner offers its validators and its
+        // admin key, signs the genesis made of the offers, and stores it once enough have signed.
         Step::WriteOffer(offer) => write_offer(client, &observation.view, offer).await,
         Step::SignGenesis(genesis) => sign_genesis(client, observation, genesis).await,
         Step::KeepGenesis(genesis) => keep_genesis(client, &observation.view, genesis).await,
@@ -235,31 +235,23 @@ pub async fn apply(
             restore_genesis(client, &observation.view, genesis, created_for).await
         }
         Step::PushGenesis { to, genesis, learner } => {
-            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-            let what = || format!("sending {} the genesis", to.pod);
-            if let Some(key) = crate::cluster::plan::initial_key(&observation.view) {
-                let closed = nodes.admit_gateway(to, Some(key)).await;
-                closed.map_err(|source| StepError::Node { what: what(), source })?;
-            }
-
-            nodes
-                .put_genesis(to, genesis, *learner)
-                .await
-                .map_err(|source| StepError::Node { what: what(), source })?;
+            push_genesis(observation, to, genesis, *learner).await?;
             Ok(None)
         }
         Step::AdmitLearners { members, learners } => {
             admit_learners(observation, members, learners).await?;
             Ok(None)
         }
+        // The node gives up its records, which end at `sequence`, and continues from a snapshot.
         Step::Rejoin { to, sequence } => {
-            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let nodes = node_client(observation)?;
             let what = format!("letting {} rejoin", to.pod);
             nodes.rejoin(to, *sequence).await.map_err(|source| StepError::Node { what, source })?;
             Ok(None)
         }
+        // The node's client port then serves only the holder of `key`, or everybody without one.
         Step::AdmitGateway { to, key } => {
-            let nodes = observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let nodes = node_client(observation)?;
             let what = || format!("configuring access to port 8080 of {}", to.pod);
             let result = nodes.admit_gateway(to, *key).await;
             result.map_err(|source| StepError::Node { what: what(), source })?;
@@ -274,6 +266,7 @@ pub async fn apply(
         Step::SignReconfiguration(reconfiguration) => {
             sign_reconfiguration(client, observation, reconfiguration).await
         }
+        // The `Note` steps annotate the genesis ConfigMap, for a later CretoCluster that adopts it.
         Step::NoteValidators(ordinals) => {
             note_validators(client, &observation.view.cluster, ordinals).await?;
             Ok(None)
@@ -290,57 +283,123 @@ pub async fn apply(
             mark_volume(client, namespace, claim, *retired).await?;
             Ok(None)
         }
-        Step::ExpandVolume { claim, size } => {
-            let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
-            let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
-            let what = format!("resizing PersistentVolumeClaim {claim} to {size}");
-            claims
-                .patch(claim, &merging(), &Patch::Merge(&patch))
-                .await
-                .map_err(api_error(what))?;
-
-            Ok(Some(Notice {
-                reason: "VolumeGrows",
-                action: "Expand",
-                note: format!("{claim} is resized to {size}"),
-                warning: false,
-                related: None,
-            }))
-        }
+        Step::ExpandVolume { claim, size } => expand_volume(client, namespace, claim, size).await,
         Step::ReplacePod { pod, uid, how, reason, volume, .. } => {
-            let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-            let result = match how {
-                Removal::Evict => evict(&pods, pod, uid).await,
-                Removal::Delete => delete(&pods, pod, uid).await,
-            };
-            match result {
-                Ok(()) => {}
-                // The pod is gone or was replaced already, which is the desired outcome.
-                Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
-                    return Ok(None);
-                }
-                Err(kube::Error::Api(status)) if status.code == TOO_MANY_REQUESTS => {
-                    return Err(StepError::Fenced {
-                        pod: pod.clone(),
-                        reason: status.message.clone(),
-                    });
-                }
-                Err(error) => return Err(api_error(format!("replacing pod {pod}"))(error)),
-            }
-
-            if let Some((claim, uid)) = volume {
-                delete_claim(client, namespace, claim, uid).await?;
-            }
-            let note = format!("{pod} is replaced: {reason}");
-            Ok(Some(Notice {
-                reason: "PodReplaced",
-                action: "Replace",
-                note,
-                warning: false,
-                related: None,
-            }))
+            replace_pod(client, namespace, pod, uid, *how, reason, volume.as_ref()).await
         }
     }
+}
+
+/// Returns the client of the nodes. There is none if the control key is not usable.
+fn node_client(observation: &Observation) -> Result<&Arc<dyn NodeClient>, StepError> {
+    observation.nodes.as_ref().ok_or(StepError::AdminKeyChanged)
+}
+
+/// Makes the StatefulSet controller retry rejected pods now, instead of after its long backoff.
+///
+/// Any change of the StatefulSet has that effect. The time in the annotation also tells the plan
+/// when the next retry is due.
+async fn retry_pods(
+    client: &Client,
+    namespace: &str,
+    stateful_set: &str,
+    now_ms: u64,
+) -> Result<(), StepError> {
+    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), namespace);
+    let patch = json!({ "metadata": { "annotations": { RETRY: now_ms.to_string() } } });
+    sets.patch_metadata(stateful_set, &merging(), &Patch::Merge(&patch))
+        .await
+        .map_err(api_error("retrying pod creation"))?;
+    Ok(())
+}
+
+/// Gives a node the genesis, with which it starts. A learner copies the chain without a vote.
+async fn push_genesis(
+    observation: &Observation,
+    to: &Contact,
+    genesis: &SignedGenesis,
+    as_learner: bool,
+) -> Result<(), StepError> {
+    let nodes = node_client(observation)?;
+    let what = || format!("sending {} the genesis", to.pod);
+
+    // If clients must not reach the nodes directly, the client port is restricted to one key
+    // first, so that it is never open on a running node.
+    if let Some(only_client) = crate::cluster::plan::initial_key(&observation.view) {
+        let restricted = nodes.admit_gateway(to, Some(only_client)).await;
+        restricted.map_err(|source| StepError::Node { what: what(), source })?;
+    }
+
+    nodes
+        .put_genesis(to, genesis, as_learner)
+        .await
+        .map_err(|source| StepError::Node { what: what(), source })?;
+    Ok(())
+}
+
+/// Raises the storage request of a volume claim to `size`.
+async fn expand_volume(
+    client: &Client,
+    namespace: &str,
+    claim: &str,
+    size: &str,
+) -> Result<Option<Notice>, StepError> {
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
+    let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
+    let what = format!("resizing PersistentVolumeClaim {claim} to {size}");
+    claims.patch(claim, &merging(), &Patch::Merge(&patch)).await.map_err(api_error(what))?;
+
+    Ok(Some(Notice {
+        reason: "VolumeGrows",
+        action: "Expand",
+        note: format!("{claim} is resized to {size}"),
+        warning: false,
+        related: None,
+    }))
+}
+
+/// Removes the pod with this `uid`, so that the StatefulSet recreates it.
+///
+/// `volume` is the name and UID of its claim, if the pod is to lose its data too. The claim is
+/// deleted only after this call has removed the pod, so a forbidden eviction keeps the data.
+async fn replace_pod(
+    client: &Client,
+    namespace: &str,
+    pod: &str,
+    uid: &str,
+    how: Removal,
+    reason: &str,
+    volume: Option<&(String, String)>,
+) -> Result<Option<Notice>, StepError> {
+    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
+    let result = match how {
+        Removal::Evict => evict(&pods, pod, uid).await,
+        Removal::Delete => delete(&pods, pod, uid).await,
+    };
+    match result {
+        Ok(()) => {}
+        // The pod is gone or was replaced already, so this call has disrupted nothing. It
+        // deletes no claim either: the next reconcile plans from the pod that exists then.
+        Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => {
+            return Ok(None);
+        }
+        Err(kube::Error::Api(status)) if status.code == TOO_MANY_REQUESTS => {
+            return Err(StepError::Fenced { pod: pod.to_owned(), reason: status.message.clone() });
+        }
+        Err(error) => return Err(api_error(format!("replacing pod {pod}"))(error)),
+    }
+
+    if let Some((claim, claim_uid)) = volume {
+        delete_claim(client, namespace, claim, claim_uid).await?;
+    }
+    let note = format!("{pod} is replaced: {reason}");
+    Ok(Some(Notice {
+        reason: "PodReplaced",
+        action: "Replace",
+        note,
+        warning: false,
+        related: None,
+    }))
 }
 
 /// Evicts a pod, provided that it still has this UID.

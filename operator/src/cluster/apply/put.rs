@@ -66,6 +66,7 @@ pub(crate) async fn put(
                 };
                 let live = serde_json::to_value(live)?;
                 let uid = |object: &Value| object.pointer("/metadata/uid").cloned();
+                // Another object has taken the name. The next reconcile finds out who owns it.
                 if before.as_ref().and_then(uid) != uid(&live) {
                     return Ok(None);
                 }
@@ -77,6 +78,7 @@ pub(crate) async fn put(
         }
     };
 
+    // The hash of the object as the API server admitted it, with defaults and webhooks' changes.
     let hash = resources::admitted(desired, &after);
     let recorded = after.pointer("/metadata/annotations").and_then(|all| all.get(ADMITTED));
     if recorded != Some(&json!(hash)) {
@@ -152,6 +154,7 @@ fn edit_notice(
 ) -> Option<Notice> {
     let before = before.filter(|before| resources::edited(desired, before))?;
     let kind = desired.key.kind;
+    // `closed` selects the fields that only the operator may set, which excludes the metadata.
     let edit = drift::change(&resources::closed(kind, before), &resources::closed(kind, after))
         .or_else(|| drift::difference(&metadata(&desired.object), &metadata(before)))?;
 

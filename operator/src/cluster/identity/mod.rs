@@ -7,6 +7,9 @@
 //! the chain continues. If some are missing or left over, nothing is done, and the error names
 //! them.
 //!
+//! A chain may have several owners: parties that each run some of its validators and hold one of
+//! its admin keys. `spec.owners()` is `Some` for such a chain, which `spec.members` declares.
+//!
 //! Invariant: an empty chain never replaces existing data.
 
 pub(crate) mod recovery;
@@ -16,7 +19,7 @@ use crate::{
     cluster::view::{AdminKey, ClusterView, GenesisConfigMap},
     names::CLUSTER_UID,
 };
-use cretoai_types::{Hash, SignedGenesis};
+use cretoai_types::{Genesis, Hash, SignedGenesis};
 use std::sync::Arc;
 
 /// Why there is no identity to build pods for.
@@ -40,26 +43,10 @@ fn refuse<T>(reason: TerminalReason, message: String) -> Result<T, Blocker> {
 /// If there is no such chain yet, or a person has to decide.
 pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
     let names = &view.cluster.names;
+
     // Terminating parts delay only an adoption. A bootstrapped chain is repaired instead, for
     // example while the pod of a deleted volume claim keeps running.
-    let validators = view.validators();
-    let is_validator = |ordinal: &usize| validators.contains(ordinal);
-
-    let terminating: Vec<String> = [
-        (view.admin_key == AdminKey::Terminating)
-            .then(|| format!("Secret {}", view.cluster.admin_secret())),
-        (view.genesis == GenesisConfigMap::Terminating)
-            .then(|| format!("ConfigMap {}", names.genesis())),
-    ]
-    .into_iter()
-    .flatten()
-    .chain(
-        view.volumes
-            .iter()
-            .filter(|(ordinal, volume)| is_validator(ordinal) && volume.terminating)
-            .map(|(_, volume)| format!("PersistentVolumeClaim {}", volume.name)),
-    )
-    .collect();
+    let terminating = terminating_parts(view);
     if !terminating.is_empty() && !view.cluster.status.bootstrapped {
         return Err(Blocker::Terminating(format!(
             "waiting until {} of an earlier CretoCluster of this name is deleted",
@@ -83,6 +70,21 @@ pub fn decide(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
         GenesisConfigMap::Present { genesis, created_for, .. } => adopt(view, genesis, created_for),
         GenesisConfigMap::Missing => new_chain(view),
     }
+}
+
+/// Names the parts of the chain that are being deleted.
+fn terminating_parts(view: &ClusterView) -> Vec<String> {
+    let mut parts = Vec::new();
+    if view.admin_key == AdminKey::Terminating {
+        parts.push(format!("Secret {}", view.cluster.admin_secret()));
+    }
+    if view.genesis == GenesisConfigMap::Terminating {
+        parts.push(format!("ConfigMap {}", view.cluster.names.genesis()));
+    }
+
+    let volumes = member_volumes(view).filter(|volume| volume.terminating);
+    parts.extend(volumes.map(|volume| format!("PersistentVolumeClaim {}", volume.name)));
+    parts
 }
 
 /// Returns the fingerprint of the control key, with which the operator authenticates to the nodes.
@@ -118,7 +120,6 @@ fn adopt(
     genesis: &Arc<SignedGenesis>,
     created_for: &str,
 ) -> Result<ChainIdentity, Blocker> {
-    let names = &view.cluster.names;
     let content = &genesis.genesis;
     let chain = content.chain_id().to_string();
 
@@ -126,8 +127,40 @@ fn adopt(
     let is_running_here = view.cluster.status.bootstrapped
         && view.cluster.status.chain_id.as_deref() == Some(chain.as_str());
 
-    // Other owners, or machines outside of Kubernetes, may run some of the validators. In a chain
-    // of one owner they do not run all of them.
+    check_validator_names(view, content)?;
+    if !is_running_here {
+        check_restore_request(view, content, &chain, created_for)?;
+        check_owners(view, content, &chain)?;
+        check_volumes(view, &chain, created_for)?;
+    }
+
+    // A running chain continues without its admin key, but no chain is adopted without it.
+    let AdminKeyCheck { admin_key_lost, admins_unproven, next_admin } =
+        check_admin_key(view, content, &chain);
+    if let Some((reason, lost)) = &admin_key_lost
+        && !is_running_here
+    {
+        return refuse(*reason, lost.clone());
+    }
+
+    Ok(ChainIdentity {
+        cluster_uid: created_for.to_owned(),
+        control: control(view)?,
+        genesis: Some(Arc::clone(genesis)),
+        admin_key_lost: admin_key_lost.map(|(reason, message)| TerminalError { reason, message }),
+        admins_unproven,
+        next_admin,
+    })
+}
+
+/// Refuses the genesis of another cluster: our validators in it must be named like our pods, in the
+/// order of their ordinals.
+fn check_validator_names(view: &ClusterView, content: &Genesis) -> Result<(), Blocker> {
+    let names = &view.cluster.names;
+
+    // Other owners, or machines outside of Kubernetes, may run some of the validators. Those are
+    // skipped. But a chain of one owner has at least one pod here, so if no name is a pod's,
+    // nothing is skipped and the first name is refused.
     let is_pod = |name: &str| names.ordinal(name).is_some();
     let may_be_others = view.cluster.spec.owners().is_some()
         || content.members.iter().any(|member| is_pod(&member.name));
@@ -145,12 +178,23 @@ fn adopt(
             ),
         );
     }
+    Ok(())
+}
+
+/// Refuses a retained chain that is not the result of the restore that `spec.bootstrap` requests.
+fn check_restore_request(
+    view: &ClusterView,
+    content: &Genesis,
+    chain: &str,
+    created_for: &str,
+) -> Result<(), Blocker> {
+    let names = &view.cluster.names;
 
     // `latest` may mean another backup now than it did for an earlier CretoCluster.
     let id =
         view.cluster.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.recovery.id.as_deref());
     let may_have_moved = id == Some("latest") && created_for != view.cluster.uid;
-    if !is_running_here && (may_have_moved || !recovery::is_requested(view, content)) {
+    if may_have_moved || !recovery::is_requested(view, content) {
         let source = view.restored_from.as_ref().map(|from| format!(" but from {from}"));
         return refuse(
             TerminalReason::LeftOver,
@@ -164,9 +208,13 @@ fn adopt(
             ),
         );
     }
+    Ok(())
+}
 
-    // Without `spec.members`, the operator would remove the validators of the other owners.
-    if !is_running_here && content.admins.keys.len() > 1 && view.cluster.spec.owners().is_none() {
+/// Refuses a retained chain with several admin keys, and so several owners, unless the spec says so
+/// too. Without `spec.members`, the operator would remove the validators of the other owners.
+fn check_owners(view: &ClusterView, content: &Genesis, chain: &str) -> Result<(), Blocker> {
+    if content.admins.keys.len() > 1 && view.cluster.spec.owners().is_none() {
         return refuse(
             TerminalReason::LeftOver,
             format!(
@@ -177,12 +225,18 @@ fn adopt(
             ),
         );
     }
+    Ok(())
+}
+
+/// Refuses a retained chain if a validator's volume claim is of another chain, or is missing.
+fn check_volumes(view: &ClusterView, chain: &str, created_for: &str) -> Result<(), Blocker> {
+    let names = &view.cluster.names;
 
     let foreign: Vec<&str> = member_volumes(view)
         .filter(|volume| volume.cluster_uid.as_deref() != Some(created_for))
         .map(|volume| volume.name.as_str())
         .collect();
-    if !foreign.is_empty() && !is_running_here {
+    if !foreign.is_empty() {
         return refuse(
             TerminalReason::PartsMissing,
             format!(
@@ -201,7 +255,7 @@ fn adopt(
         .map(|ordinal| names.volume(ordinal))
         .collect();
     // With several owners, the others have the chain, and decide about the key of an empty volume.
-    if !missing.is_empty() && !is_running_here && view.cluster.spec.owners().is_none() {
+    if !missing.is_empty() && view.cluster.spec.owners().is_none() {
         return refuse(
             TerminalReason::PartsMissing,
             format!(
@@ -220,23 +274,46 @@ fn adopt(
             ),
         );
     }
+    Ok(())
+}
 
+/// How the configured admin key relates to the chain's admins.
+struct AdminKeyCheck {
+    /// The reason and the message, if the key is unusable or is no admin's.
+    admin_key_lost: Option<(TerminalReason, String)>,
+    /// Whether the chain's current admins are not known yet.
+    admins_unproven: bool,
+    /// The key's fingerprint, if it is to replace the chain's current admin key.
+    next_admin: Option<Hash>,
+}
+
+/// Compares the configured admin key with the admins of the newest proven epoch. An epoch is a
+/// period with fixed validators and admins, and is proven once its signatures are verified.
+fn check_admin_key(view: &ClusterView, content: &Genesis, chain: &str) -> AdminKeyCheck {
     // The chain may have replaced the admin key that its genesis names.
     let admins = view.epoch.as_ref().map_or(&content.admins, |epoch| &epoch.validators.admins);
-    let is_known = matches!(&view.admin_key, AdminKey::Present { key, .. } if admins.holds(key));
-    // An owner without a validator may have been admitted in an epoch that it does not know yet.
-    let is_new = view.cluster.spec.owners().is_some() && !view.confirms_epoch(false) && !is_known;
-    let admins_unproven = is_new || view.lacks_epochs();
+    let is_admin = matches!(&view.admin_key, AdminKey::Present { key, .. } if admins.holds(key));
+
+    // `admins` may be outdated, and then an unknown key proves nothing. An owner without a
+    // validator may have been admitted in an epoch that it does not know yet. Or the status names a
+    // later epoch than the nodes have proven to this operator.
+    let needs_stable_checkpoint = false;
+    let may_be_new_owner = view.cluster.spec.owners().is_some()
+        && !view.confirms_epoch(needs_stable_checkpoint)
+        && !is_admin;
+    let admins_unproven = may_be_new_owner || view.lacks_epochs();
 
     let loss = match view.cluster.spec.owners() {
         Some(_) => "this owner signs no change of the chain's members",
         None => "nobody can change the chain's members",
     };
     let unknown_key = match &view.admin_key {
-        AdminKey::Present { key, .. } if !is_known && !admins_unproven => Some(key.fingerprint()),
+        AdminKey::Present { key, .. } if !is_admin && !admins_unproven => Some(key.fingerprint()),
         _ => None,
     };
-    let next_admin = unknown_key.filter(|_| view.cluster.spec.keys.replaces_admin());
+
+    // A key that is no admin's is the next one if the spec names a key to replace, and else wrong.
+    let next_admin = if view.cluster.spec.keys.replaces_admin() { unknown_key } else { None };
     let admin_key_lost = if let Some(key) = unknown_key
         && next_admin.is_none()
     {
@@ -263,20 +340,8 @@ fn adopt(
             (TerminalReason::AdminKeyMissing, lost)
         })
     };
-    if let Some((reason, lost)) = &admin_key_lost
-        && !is_running_here
-    {
-        return refuse(*reason, lost.clone());
-    }
 
-    Ok(ChainIdentity {
-        cluster_uid: created_for.to_owned(),
-        control: control(view)?,
-        genesis: Some(Arc::clone(genesis)),
-        admin_key_lost: admin_key_lost.map(|(reason, message)| TerminalError { reason, message }),
-        admins_unproven,
-        next_admin,
-    })
+    AdminKeyCheck { admin_key_lost, admins_unproven, next_admin }
 }
 
 /// Returns those of the validators' volumes that exist.
@@ -315,18 +380,43 @@ fn new_chain(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
         );
     }
 
+    let has_admin_key = match &view.admin_key {
+        AdminKey::Present { created_for, .. } => created_for.as_deref() == Some(uid),
+        _ => false,
+    };
+    check_nothing_left_over(view, has_admin_key)?;
+    check_volumes_are_empty(view)?;
+
+    if !has_admin_key {
+        return Err(Blocker::NoAdminKey);
+    }
+    let control = control(view)?;
+    Ok(ChainIdentity {
+        cluster_uid: uid.clone(),
+        control,
+        genesis: None,
+        admin_key_lost: None,
+        admins_unproven: false,
+        next_admin: None,
+    })
+}
+
+/// Refuses a new chain while volume claims or the admin key of an earlier CretoCluster exist.
+/// `has_admin_key` says that the admin key is usable, and was created for this CretoCluster.
+fn check_nothing_left_over(view: &ClusterView, has_admin_key: bool) -> Result<(), Blocker> {
+    let uid = &view.cluster.uid;
+    let names = &view.cluster.names;
+
     let mut left_over: Vec<String> = member_volumes(view)
         .filter(|volume| volume.cluster_uid.as_deref() != Some(uid))
         .map(|volume| format!("PersistentVolumeClaim {}", volume.name))
         .collect();
-    let has_admin_key = match &view.admin_key {
-        AdminKey::Present { created_for, .. } if created_for.as_deref() == Some(uid) => true,
-        AdminKey::Missing | AdminKey::Terminating => false,
-        AdminKey::Present { .. } | AdminKey::Unreadable(_) => {
-            left_over.push(format!("Secret {}", names.admin_key()));
-            false
-        }
-    };
+    let secret_exists =
+        matches!(view.admin_key, AdminKey::Present { .. } | AdminKey::Unreadable(_));
+    if secret_exists && !has_admin_key {
+        left_over.push(format!("Secret {}", names.admin_key()));
+    }
+
     if !left_over.is_empty() {
         return refuse(
             TerminalReason::LeftOver,
@@ -339,6 +429,13 @@ fn new_chain(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             ),
         );
     }
+    Ok(())
+}
+
+/// Refuses a new chain if a node reports that its volume holds one, whatever the claim's labels
+/// say.
+fn check_volumes_are_empty(view: &ClusterView) -> Result<(), Blocker> {
+    let names = &view.cluster.names;
 
     for (ordinal, report) in &view.reports {
         if let crate::cluster::view::Report::Attested(crate::cluster::view::Attested {
@@ -358,19 +455,7 @@ fn new_chain(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
             );
         }
     }
-
-    if !has_admin_key {
-        return Err(Blocker::NoAdminKey);
-    }
-    let control = control(view)?;
-    Ok(ChainIdentity {
-        cluster_uid: uid.clone(),
-        control,
-        genesis: None,
-        admin_key_lost: None,
-        admins_unproven: false,
-        next_admin: None,
-    })
+    Ok(())
 }
 
 #[cfg(test)]

@@ -87,8 +87,10 @@ pub(super) fn is_requested(view: &ClusterView, retained: &Genesis) -> bool {
     let sequence = i128::from(origin.sequence().0);
     let end = backup.and_then(|status| status.sequence);
     let within = |bound: Option<i64>| bound.is_none_or(|bound| sequence <= i128::from(bound));
+    // The origin's time may exceed the requested one by up to `REMEMBERED_MS`.
     let time_ms = i128::from(origin.time_ms.saturating_sub(REMEMBERED_MS));
     match (recovery.sequence, &recovery.time) {
+        // Without a point, the whole backup is requested, so the origin must be its last record.
         (None, None) => end.is_none_or(|end| sequence == i128::from(end)),
         (point, time) => {
             within(point)

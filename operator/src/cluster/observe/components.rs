@@ -1,8 +1,10 @@
 //! The observe stage for a cluster's components: all that it owns besides the chain, such as
 //! credentials, the archiver, the history reader and the backup schedule.
 //!
-//! It reads only what the checks that are due in this reconcile need. Secrets are read by name,
-//! never listed.
+//! The archiver copies the ledger to a bucket, and the history reader serves records from there.
+//!
+//! This stage reads only what the checks that are due in this reconcile need. Secrets are read by
+//! name, never listed.
 
 use super::{get, hosts, jobs, metadata};
 use crate::{
@@ -54,7 +56,7 @@ fn dependencies(
     let name = &names.cluster;
     let mut secrets = BTreeSet::new();
     let mut keys = BTreeSet::new();
-    // The Secrets whose copy is read too.
+    // The operator keeps a second Secret as a copy of each of these, which is read too.
     let mut with_copy = Vec::new();
     let config_map = |name| Key { kind: Kind::ConfigMap, name };
 
@@ -224,6 +226,8 @@ async fn poll_gateways(
     let has_files = api.any(|api| {
         api.authenticates() || api.tls.is_some() || api.queries.is_some() || api.intake.is_some()
     });
+    // A gateway has nothing to confirm unless it loads files or rules, or is to refuse writes once
+    // another chain has succeeded this one (`fences`).
     if !has_files && !cluster.fences() {
         return gateways;
     }
@@ -250,6 +254,7 @@ async fn poll_gateways(
         Some(async move { (pod, report.await) })
     }));
 
+    // The protective rules of each pod that responded, or `None` if its response has none.
     let mut reported = BTreeMap::new();
     for (pod, response) in join_all(requests).await {
         if let Ok(Some(response)) = &response {

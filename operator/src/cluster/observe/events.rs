@@ -63,7 +63,7 @@ pub fn newest_create_failure(events: &[KubeEvent]) -> Option<String> {
     };
 
     let newest = events.iter().filter(of_pods).max_by_key(|event| time(event))?;
-    (newest.reason.as_deref() == Some("FailedCreate")).then(|| newest.message.clone()).flatten()
+    if newest.reason.as_deref() == Some("FailedCreate") { newest.message.clone() } else { None }
 }
 
 /// Returns, by pod name, why the containers of scheduled pods have not started for a while: for
@@ -87,7 +87,10 @@ pub async fn start_failures(
         let of_pod = events.iter().filter(|event| is_about(event, pod));
         let newest = of_pod.max_by_key(|event| time(event))?;
         let is_warning = newest.type_.as_deref() == Some("Warning");
-        Some((pod.metadata.name.clone()?, newest.message.clone().filter(|_| is_warning)?))
+        if !is_warning {
+            return None;
+        }
+        Some((pod.metadata.name.clone()?, newest.message.clone()?))
     });
     warnings.collect()
 }

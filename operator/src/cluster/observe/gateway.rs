@@ -46,7 +46,10 @@ async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, 
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(names))).await?;
     let address = pods.items.iter().find_map(|pod| {
-        let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+        if pod.metadata.deletion_timestamp.is_some() {
+            return None;
+        }
+        let status = pod.status.as_ref()?;
         let mut containers = status.container_statuses.iter().flatten();
         containers.find(|container| container.name == "api" && container.ready)?;
         Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, METRICS_PORT))
@@ -77,6 +80,7 @@ async fn scrape(address: SocketAddr) -> Option<String> {
     let server = Server::new(&format!("http://{address}"), &Credentials::default()).ok()?;
     let body = server.get("/metrics", TIMEOUT).await.ok()?.body;
     let text = String::from_utf8(body.into()).ok()?;
+    // A response without any metric of the gateway must not count as zero warnings.
     text.contains("cretoai_api_").then_some(text)
 }
 

@@ -22,7 +22,10 @@ fn suspected_host(pod: &Pod) -> Option<&String> {
         conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let is_serving = is_ready && pod.metadata.deletion_timestamp.is_none();
 
-    pod.spec.as_ref()?.node_name.as_ref().filter(|_| !is_finished && !is_serving)
+    if is_finished || is_serving {
+        return None;
+    }
+    pod.spec.as_ref()?.node_name.as_ref()
 }
 
 fn is_unreachable(node: &Node) -> bool {
@@ -47,6 +50,7 @@ pub(crate) async fn lost(
     for (host, pods) in suspects {
         let is_lost = match nodes.get_opt(host).await {
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
+                // A finalizer would explain an overdue pod without a lost Node.
                 pods.iter().any(|pod| is_overdue(pod, now) && pod.finalizers().is_empty())
             }
             node => node?.as_ref().is_some_and(is_unreachable),

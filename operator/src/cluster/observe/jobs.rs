@@ -32,7 +32,9 @@ pub(crate) async fn inspect(
         start_failures(client, namespace, &observed.pods, now).await.pop_first()
     {
         observed.blocker = Some(format!("pod {pod} does not start: {reason}").into());
-    } else if let Some(uid) = observed.job.uid().filter(|_| observed.pods.is_empty()) {
+    } else if observed.pods.is_empty()
+        && let Some(uid) = observed.job.uid()
+    {
         let name = observed.job.name_any();
         let rejection = pods_refused(client, namespace, &uid).await;
         observed.blocker = rejection

@@ -122,18 +122,12 @@ pub async fn observe(
     let (control_key, control) = read_key(control.as_ref(), &cluster.uid);
     let (gateway_key, _) = read_key(gateway.as_ref(), &cluster.uid);
 
-    if let Some(genesis) = genesis.as_mut().filter(|_| cluster.status.bootstrapped) {
+    if cluster.status.bootstrapped
+        && let Some(genesis) = genesis.as_mut()
+    {
         // A terminating genesis is used until it is gone, and then recreated from the nodes' copy.
         genesis.metadata.deletion_timestamp = None;
-        // The volumes of a running chain have the same UID as a label, and theirs wins. The UID is
-        // in the pod template, so an edit of the annotation would otherwise replace all pods.
-        let volume_uids = claims.iter().filter_map(|claim| claim.labels().get(CLUSTER_UID));
-        let volume_uids: Vec<&String> = volume_uids.collect();
-        let annotations = genesis.annotations_mut();
-        let is_edited = annotations.get(CLUSTER_UID).is_none_or(|uid| !volume_uids.contains(&uid));
-        if let Some(uid) = volume_uids.first().filter(|_| is_edited) {
-            annotations.insert(CLUSTER_UID.into(), (*uid).clone());
-        }
+        correct_cluster_uid(genesis, &claims.items);
     }
 
     let restored_from = genesis
@@ -146,6 +140,7 @@ pub async fn observe(
         .and_then(|config_map| config_map.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
 
+    // The empty fields are filled below, by reads that depend on the fields before them.
     let mut view = ClusterView {
         admin_key,
         control_key_terminating: control_key == AdminKey::Terminating,
@@ -187,6 +182,7 @@ pub async fn observe(
         cluster,
     };
 
+    // The owners of a shared chain exchange offers and signatures as files in a ConfigMap.
     if view.cluster.spec.owners().is_some() {
         let files = config_maps.get_opt(&view.cluster.names.ceremony()).await?;
         view.ceremony = read_ceremony(files.as_ref());
@@ -198,35 +194,13 @@ pub async fn observe(
         .iter()
         .filter_map(|pod| read_pod(pod, &view.cluster, stateful_set.as_deref()))
         .collect();
+    // A pod whose template differs only in ways that need no restart counts as up to date.
     view.adopt_stamped_pods();
     zones::observe(client, &mut view).await?;
 
     // Some failures of pods and volume claims show only in Events.
-    let mut failures =
-        start_failures(client, &view.cluster.names.namespace, &pods.items, now).await;
-    for pod in view.pods.values_mut() {
-        let hindrance = failures.remove(&pod.name);
-        let message = hindrance.map(|reason| format!("its container does not start: {reason}"));
-        pod.failure = pod.failure.take().or(message);
-    }
-
-    let is_pending =
-        |ordinal: &usize| view.volumes.get(ordinal).is_some_and(|volume| volume.pending);
-    if view.pods.iter().any(|(ordinal, pod)| !pod.running && is_pending(ordinal)) {
-        let mut provisioning_failures =
-            unprovisioned(client, &view.cluster.names.namespace, &view.volumes).await;
-        for (ordinal, pod) in &mut view.pods {
-            // Events of a claim that is bound by now say nothing about the pod, which may vote.
-            let volume = view.volumes.get_mut(ordinal).filter(|volume| volume.pending);
-            let Some(volume) = volume else { continue };
-            let Some(reason) = provisioning_failures.remove(&volume.uid) else { continue };
-            volume.provisioning_failure = Some(reason.clone());
-            let reason = format!("its volume claim {} gets no volume: {reason}", volume.name);
-            let all: Vec<String> = pod.failure.take().into_iter().chain([reason]).collect();
-            pod.failure = Some(all.join("; "));
-        }
-    }
-
+    add_start_failures(client, &mut view, &pods.items, now).await;
+    add_provisioning_failures(client, &mut view).await;
     if let Some(uid) = &stateful_set
         && view.pods.len() < view.cluster.replicas
     {
@@ -251,21 +225,84 @@ pub async fn observe(
     };
 
     if let Some(nodes) = &nodes {
-        if view.genesis == GenesisConfigMap::Missing
-            && let Some(regained) = regain(nodes.as_ref(), &view).await
-        {
-            view.genesis = regained;
-        }
-
-        let poll_started_ms = clock.now_ms();
-        let responses = poll(client, nodes.as_ref(), clock, &view, known).await;
-        view.reports = responses.reports;
-        view.epoch = responses.epoch;
-        view.storage = responses.storage;
-        view.histories = responses.histories;
-        view.polled_ms = poll_started_ms..clock.now_ms();
+        observe_nodes(client, nodes.as_ref(), clock, &mut view, known).await;
     }
     Ok(Observation { view, admin, control, nodes, clock: clock.clone() })
+}
+
+/// Undoes, in memory only, an edit of the UID annotation on the genesis of a running chain.
+///
+/// The volume claims have the same UID as a label, and the label wins. The UID is in the pod
+/// template, so an edit of the annotation would otherwise replace all pods.
+fn correct_cluster_uid(genesis: &mut ConfigMap, claims: &[PersistentVolumeClaim]) {
+    let volume_uids = claims.iter().filter_map(|claim| claim.labels().get(CLUSTER_UID));
+    let volume_uids: Vec<&String> = volume_uids.collect();
+
+    let annotations = genesis.annotations_mut();
+    let is_edited = annotations.get(CLUSTER_UID).is_none_or(|uid| !volume_uids.contains(&uid));
+    if is_edited && let Some(uid) = volume_uids.first() {
+        annotations.insert(CLUSTER_UID.into(), (*uid).clone());
+    }
+}
+
+/// Adds why containers do not start, for the pods whose own status names no failure.
+async fn add_start_failures(
+    client: &Client,
+    view: &mut ClusterView,
+    pods: &[KubePod],
+    now: Timestamp,
+) {
+    let mut failures = start_failures(client, &view.cluster.names.namespace, pods, now).await;
+    for pod in view.pods.values_mut() {
+        let hindrance = failures.remove(&pod.name);
+        let message = hindrance.map(|reason| format!("its container does not start: {reason}"));
+        pod.failure = pod.failure.take().or(message);
+    }
+}
+
+/// Adds why claims get no volume, to each claim and to its pod. Events are read only if a pod that
+/// does not run has an unbound claim.
+async fn add_provisioning_failures(client: &Client, view: &mut ClusterView) {
+    let is_pending =
+        |ordinal: &usize| view.volumes.get(ordinal).is_some_and(|volume| volume.pending);
+    if view.pods.iter().any(|(ordinal, pod)| !pod.running && is_pending(ordinal)) {
+        let mut provisioning_failures =
+            unprovisioned(client, &view.cluster.names.namespace, &view.volumes).await;
+        for (ordinal, pod) in &mut view.pods {
+            // Events of a claim that is bound by now say nothing about the pod, which may vote.
+            let volume = view.volumes.get_mut(ordinal).filter(|volume| volume.pending);
+            let Some(volume) = volume else { continue };
+            let Some(reason) = provisioning_failures.remove(&volume.uid) else { continue };
+            volume.provisioning_failure = Some(reason.clone());
+            let reason = format!("its volume claim {} gets no volume: {reason}", volume.name);
+            let all: Vec<String> = pod.failure.take().into_iter().chain([reason]).collect();
+            pod.failure = Some(all.join("; "));
+        }
+    }
+}
+
+/// Polls the nodes, and adds their responses to `view`. If the genesis ConfigMap of a running chain
+/// is gone, a node's copy is fetched first, because the responses are verified against it.
+async fn observe_nodes(
+    client: &Client,
+    nodes: &dyn NodeClient,
+    clock: &Clock,
+    view: &mut ClusterView,
+    known: &KnownEpoch,
+) {
+    if view.genesis == GenesisConfigMap::Missing
+        && let Some(regained) = regain(nodes, view).await
+    {
+        view.genesis = regained;
+    }
+
+    let poll_started_ms = clock.now_ms();
+    let responses = poll(client, nodes, clock, view, known).await;
+    view.reports = responses.reports;
+    view.epoch = responses.epoch;
+    view.storage = responses.storage;
+    view.histories = responses.histories;
+    view.polled_ms = poll_started_ms..clock.now_ms();
 }
 
 /// Returns the status of the CretoBackup that `spec.bootstrap` names, until the chain exists.

@@ -40,6 +40,9 @@ use std::{
 };
 use tracing::debug;
 
+/// The most characters that are kept of a text that a node reports.
+const MAX_REPORTED_CHARS: usize = 64;
+
 /// The newest proven epoch of a cluster. It is shared by all its reconciles, so that no proof is
 /// fetched twice.
 pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
@@ -68,6 +71,7 @@ pub(super) async fn poll(
             .filter_map(|(ordinal, pod)| Some((*ordinal, pod, control_address(pod.ip?))))
     };
     let GenesisConfigMap::Present { genesis, created_for, .. } = &view.genesis else {
+        // Without a genesis no key is a validator's yet, so every node is attested.
         let attested = pods().map(|(ordinal, pod, address)| async move {
             let response =
                 attest(client, nodes, clock, view, &view.cluster.uid, pod, address).await;
@@ -83,6 +87,7 @@ pub(super) async fn poll(
     });
     let responses = join_all(requests).await;
 
+    // Prove the newest epoch that a node claims, from the cached one on if that is of this chain.
     let chain = genesis.genesis.chain_id();
     let first = || Arc::new(ProvenEpoch::first(&genesis.genesis));
     let cached = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -93,6 +98,7 @@ pub(super) async fn poll(
     });
     let epoch = newest_epoch(nodes, cached, &claims.collect::<Vec<_>>(), known).await;
 
+    // The report of a volume counts only if the node holds a validator's key.
     let storage = responses.iter().filter_map(|(ordinal, .., response)| {
         let (key, report) = response.as_ref().ok()?;
         epoch.validators.by_key(key).and(report.storage).map(|storage| (*ordinal, storage))
@@ -128,9 +134,11 @@ async fn try_datagrams(
 ) {
     let waiting = |ordinal: usize| {
         let Some(Report::Attested(attested)) = reports.get(&ordinal) else { return None };
-        // Nodes of an earlier version measure nothing.
-        let waits = attested.chain_id.is_none() && attested.measured.is_some();
-        let pod = view.pods.get(&ordinal).filter(|_| waits)?;
+        // A node with a chain waits for no genesis, and one of an earlier version measures nothing.
+        if attested.chain_id.is_some() || attested.measured.is_none() {
+            return None;
+        }
+        let pod = view.pods.get(&ordinal)?;
         let address = control_address(pod.ip?);
         let key = attested.key.clone();
         Some((ordinal, Contact { pod: pod.name.clone(), address, key }))
@@ -169,14 +177,18 @@ async fn try_datagrams(
 /// A node's copy counts only if it verifies and has the chain id that the status names.
 pub(super) async fn regain(nodes: &dyn NodeClient, view: &ClusterView) -> Option<GenesisConfigMap> {
     let status = &view.cluster.status;
-    let chain = status.chain_id.as_deref().filter(|_| status.bootstrapped)?;
+    if !status.bootstrapped {
+        return None;
+    }
+
+    let chain = status.chain_id.as_deref()?;
     let addresses = view.pods.values().filter_map(|pod| Some(control_address(pod.ip?)));
     let responses = join_all(addresses.map(|address| nodes.genesis(address))).await;
     let genesis = responses.into_iter().flatten().find(|signed| {
         signed.genesis.chain_id().to_string() == chain && signed.verify(&MlDsa87).is_ok()
     })?;
 
-    // The label that only our StatefulSets set.
+    // The UID of the chain's first CretoCluster survives in a label on the volume claims.
     let created_for = view.volumes.values().find_map(|volume| volume.cluster_uid.clone())?;
     Some(GenesisConfigMap::Present {
         genesis: Arc::new(genesis),
@@ -314,8 +326,8 @@ impl Classifier<'_> {
         // Only this chain's epochs can be proven here, so a node of another chain is attested
         // below.
         if status.epoch > proven && status.chain_id.as_ref() == Some(&chain) {
-            // It may be a validator in that epoch, and as a joining node it would be free to
-            // disrupt.
+            // The node may be a validator in that later epoch. So it is not classified as a joining
+            // node, whose pod the plan could replace regardless of the quorum.
             return Some(Report::Silent(format!(
                 "it is in epoch {}, and no node has proven a later one than {proven} yet",
                 status.epoch
@@ -377,7 +389,7 @@ async fn attest(
         key,
         possession: attestation.possession_signature()?,
         chain_id: attestation.chain_id.clone(),
-        version: attestation.version.chars().take(64).collect(),
+        version: attestation.version.chars().take(MAX_REPORTED_CHARS).collect(),
         measured,
     })
 }
@@ -456,7 +468,7 @@ pub fn check_claims(
         ("cluster UID", &attestation.cluster_uid, cluster_uid),
     ] {
         if said != expected {
-            let said = said.chars().take(64).collect();
+            let said = said.chars().take(MAX_REPORTED_CHARS).collect();
             return Err(PodIdentityError::Claim { what, said, expected: expected.to_string() });
         }
     }

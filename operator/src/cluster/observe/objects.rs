@@ -264,7 +264,7 @@ pub(super) fn read_pod(
             .get(cretoai_crds::REJOIN_AT)
             .and_then(|text| text.parse().ok()),
         // The failure of another container does not keep a running node from voting.
-        failure: failure(pod).filter(|_| !running || phase == Some("Failed")),
+        failure: if !running || phase == Some("Failed") { failure(pod) } else { None },
         created_ms: pod.metadata.creation_timestamp.as_ref().and_then(unix_ms),
         ready_since_ms: ready.and_then(|ready| unix_ms(ready.last_transition_time.as_ref()?)),
         restarts: node.map_or(0, |node| u32::try_from(node.restart_count).unwrap_or_default()),
@@ -300,8 +300,11 @@ pub(super) fn read_foreign_pod(pod: &KubePod, cluster: &Cluster) -> Option<Forei
     let is_ready =
         conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
 
-    (has_labels(names.selector()) && !is_node && !is_finished)
-        .then(|| ForeignPod { name, in_budget: is_ready && has_labels(names.retained_labels()) })
+    if !has_labels(names.selector()) || is_node || is_finished {
+        return None;
+    }
+    // The PodDisruptionBudget counts any ready pod with its labels as a healthy validator.
+    Some(ForeignPod { name, in_budget: is_ready && has_labels(names.retained_labels()) })
 }
 
 /// Describes a container's exit, with the termination message that its process left.
@@ -358,7 +361,10 @@ pub(super) fn failure(pod: &KubePod) -> Option<String> {
 
     // The kubelet ended the whole pod: evicted, for example.
     let ended = || {
-        let reason = status.reason.as_deref().filter(|_| status.phase.as_deref() == Some("Failed"));
+        if status.phase.as_deref() != Some("Failed") {
+            return None;
+        }
+        let reason = status.reason.as_deref();
         let message = status.message.as_deref().unwrap_or("no message given");
         reason.map(|reason| format!("its pod was terminated: {reason}: {message}"))
     };

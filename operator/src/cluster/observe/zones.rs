@@ -7,6 +7,9 @@ use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The HTTP status for an invalid label selector or continue token.
+const BAD_REQUEST: u16 = 400;
+
 /// Reads the zones into the view. Without the permission to read Nodes, they stay unknown.
 pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let nodes: &Api<Node> = &Api::all(client.clone());
@@ -31,6 +34,7 @@ pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(
         let scheduled = view.pods.values().filter(|pod| pod.host.is_some());
         let used: BTreeSet<_> = scheduled.map(|pod| &pod.zone).collect();
         let pool = &view.cluster.spec.pod_template.node_selector;
+        // `None` stands for a pod on a Node without a zone, which rules a spread over zones out.
         view.has_several_zones =
             !used.contains(&None) && (used.len() > 1 || has_several_zones(nodes, pool).await?);
     }
@@ -67,7 +71,7 @@ async fn any_zone(nodes: &Api<Node>, selector: &str) -> Result<Option<String>, k
             // On the first page, only the selector can be invalid. That is reported when the
             // StatefulSet is applied.
             Err(kube::Error::Api(status))
-                if status.code == 400 && parameters.continue_token.is_none() =>
+                if status.code == BAD_REQUEST && parameters.continue_token.is_none() =>
             {
                 return Ok(None);
             }
