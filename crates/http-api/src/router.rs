@@ -92,7 +92,8 @@ pub fn read_router(
 
 /// Builds a router without the explorer and Swagger UI, which add over 4 MB to a binary.
 pub(crate) fn undocumented_router(open: OpenBackends) -> Layered {
-    let shared = Arc::new(SharedState::new(open, 0));
+    let default_wait_ms = 0;
+    let shared = Arc::new(SharedState::new(open, default_wait_ms));
     let writes = Arc::new(WriteRouterState::new(Arc::clone(&shared), None));
     layered(api_routes(&writes).into(), shared, writes)
 }
@@ -165,6 +166,7 @@ fn layered(
     };
     let guarded = Layered::from(paths).within(check_freshness).within(check_position);
 
+    // A read that came as a POST is rewritten into a GET, and then passes the same two checks.
     let is_posted = |request: &Request| is_posted_read(request.method(), request.uri().path());
     let posted = {
         let guarded = guarded.clone();
@@ -196,8 +198,8 @@ fn no_such_path(path: &str) -> ApiError {
 /// Responds to a request that matches no route. On an intake path it also counts the rejection,
 /// because a shipper with a wrong URL or method loses its events too.
 fn unrouted(metrics: Option<&IntakeMetrics>, request: &Request, error: ApiError) -> Response {
-    match metrics.filter(|_| is_intake_path(request.uri().path())) {
-        Some(metrics) => metrics.reject(request, error),
-        None => error.into_response(),
+    match metrics {
+        Some(metrics) if is_intake_path(request.uri().path()) => metrics.reject(request, error),
+        _ => error.into_response(),
     }
 }

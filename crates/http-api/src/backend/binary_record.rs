@@ -137,7 +137,10 @@ impl BinaryRecord {
     #[must_use]
     pub fn parse(data: &str) -> Option<RecordView> {
         let record: Self = decode(&STANDARD.decode(data).ok()?).ok()?;
-        let count = Some(record.payload_count()).filter(|count| *count <= MAX_PAYLOADS)?;
+        let count = record.payload_count();
+        if count > MAX_PAYLOADS {
+            return None;
+        }
 
         let mut payloads = Vec::with_capacity(count);
         for Run { topic, outcome, ids } in record.runs {

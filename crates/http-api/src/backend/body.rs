@@ -129,7 +129,9 @@ fn slow(status: StatusCode, detail: String, fix: &str) -> ApiError {
 fn unfinished(spec: &BodySpec, arrived: usize) -> ApiError {
     let timeout = spec.timeout();
     let detail = format!("{arrived} bytes of the body arrived within its {} s", timeout.as_secs());
-    if timeout == MIN_BODY_TIMEOUT {
+    // Only the kinds of body that can be large, such as batches, have a longer timeout.
+    let is_small_kind = timeout == MIN_BODY_TIMEOUT;
+    if is_small_kind {
         return slow(StatusCode::REQUEST_TIMEOUT, detail, "send less, or over a faster link");
     }
 
@@ -173,6 +175,8 @@ pub(crate) async fn read_body_with_length(
 
     // Waiting for the end of a body that is complete would take another poll and a timer.
     while !body.is_end_stream() {
+        // The outer `None` is the timeout of this interval or of the whole body, and the inner
+        // `None` is the end of the body.
         let frame = match timeout_at(interval_end.min(deadline), body.frame()).await {
             Some(None) => break,
             Some(Some(Ok(frame))) => frame,

@@ -63,7 +63,8 @@ pub(crate) struct Api {
     /// The backend for reads.
     pub(crate) ledger: Arc<dyn ReadBackend>,
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
-    /// Whether a page of a search is exactly the backend's page, and so never ends by time.
+    /// Whether a search asks the backend once and returns exactly that page. Otherwise it is
+    /// *paced*: it runs in small steps, and its page may end early because time is up.
     pub(crate) is_unpaced: bool,
     /// The state that the request reads, if it is a stale read.
     pub(crate) stale: Option<StaleRead>,

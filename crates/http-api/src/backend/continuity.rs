@@ -110,7 +110,8 @@ impl Position {
 
         let mut chains = values("chain");
         let Some(text) = chains.next() else { return Ok(None) };
-        let chain = text.parse().ok().filter(|_| chains.next().is_none());
+        let is_repeated = chains.next().is_some();
+        let chain: Option<Hash> = if is_repeated { None } else { text.parse().ok() };
         let chain = chain.ok_or_else(|| bad("chain", text, "one chain ID, as in X-Creto-Chain"))?;
 
         // The route itself refuses a malformed number.
@@ -133,7 +134,8 @@ impl Position {
         // Walks back through the restores, from the newest to the oldest.
         let mut origin = own_genesis(&api)?.origin;
         while let Some(restore) = origin {
-            // Each restore point lies after the one before, so the oldest one on the way counts.
+            // Each restore point lies after the one before, so later restores have kept all that
+            // the restore of the reader's chain kept. Only that restore limits the position.
             let last_kept = restore.sequence().0;
             if restore.chain_id == self.chain {
                 return if self.passed <= last_kept {

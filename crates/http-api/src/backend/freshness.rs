@@ -4,10 +4,11 @@
 //! signed instruction in a later record that hides an earlier event. A *stale read* (`?stale=true`)
 //! accepts an outdated result, and is marked with its age.
 //!
-//! An absence is wrong if a newer record has the event. Content is wrong if a newer record has an
-//! erasure order for it. Both therefore need a server that is current, whatever period the caller
-//! names. This layer checks that once, before the route runs, because a server that catches up
-//! during a read may have served its first part from old records.
+//! An *absence*, a response that something does not exist, is wrong if a newer record has it.
+//! Content is wrong if a newer record has an erasure order for it. Both therefore need a server
+//! that is *current*, and not still *catching up* with the newest records, whatever period the
+//! caller names. This layer checks that once, before the route runs, because a server that catches
+//! up during a read may have served its first part from old records.
 //!
 //! Records, their proofs (receipts and anchors) and past validator sets (epochs) never change, so
 //! any server may return them. But a server that is behind must not claim that one does not exist;
@@ -109,7 +110,8 @@ async fn admit(
 
     let backend = Api::open(shared, request.extensions()).ledger;
     if accepts_stale && offers_stale_reads(path) {
-        return backend.is_catching_up()?.then(|| backend.stale_read()).transpose();
+        // A current server serves an ordinary read even if the caller accepts a stale one.
+        return if backend.is_catching_up()? { backend.stale_read().map(Some) } else { Ok(None) };
     }
 
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
@@ -148,6 +150,7 @@ impl Api {
     /// up reports no absence that a newer record could refute. Call this before the read, because
     /// the server may catch up during it.
     pub(crate) fn absence(&self) -> Result<fn(ApiError) -> ApiError, ApiError> {
+        // The caller of a stale read has accepted an outdated absence, so its error stays too.
         if self.stale.is_some() || !self.ledger.is_catching_up()? {
             return Ok(|error| error);
         }

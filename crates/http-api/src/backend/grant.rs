@@ -92,7 +92,8 @@ impl TopicGrant {
         let (names, prefixes) = match self {
             Self::Only { names, prefixes } => (names, prefixes),
             Self::AllExcept(excluded) => {
-                // A search that names other topics stays one that older nodes understand.
+                // Only topics that the search could return are excluded. A search that names other
+                // topics thus gets no `excluded_topics`, which older nodes do not understand.
                 let selected = excluded.iter().filter(|topic| search.has_topic(topic));
                 let selected: Vec<_> = selected.map(ToString::to_string).collect();
                 return search.excluded_topics.extend(selected);
@@ -104,10 +105,12 @@ impl TopicGrant {
         let granted = names.iter().filter(|topic| search.has_topic(topic));
         let topics = requested.chain(granted).cloned().collect();
 
-        search.topic_prefixes = if search.topics.is_none() {
+        let selects_all_topics = search.topics.is_none();
+        search.topic_prefixes = if selects_all_topics {
             BTreeSet::clone(prefixes)
         } else {
-            // Two prefixes have topics in common only if one begins with the other.
+            // Two prefixes have topics in common only if one begins with the other, and then the
+            // longer one remains.
             let within = |inner: &BTreeSet<String>, outer: &BTreeSet<String>| {
                 let is_within =
                     |prefix: &&String| outer.iter().any(|other| prefix.starts_with(other));

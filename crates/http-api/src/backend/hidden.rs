@@ -26,8 +26,10 @@ impl Api {
             return Ok(false);
         }
 
-        // A hidden span begins and ends with an entry, but the range may lie between two of them.
-        let page = self.ledger.records(records.start, 1, Some(topic.clone())).await?;
+        // A hidden span overlaps the range, but the range may lie between two of the span's
+        // entries. So the topic's first record from the start of the range must be within it.
+        let limit = 1;
+        let page = self.ledger.records(records.start, limit, Some(topic.clone())).await?;
         Ok(page.records.first().map_or(page.next, |record| record.sequence) <= last)
     }
 
@@ -36,8 +38,8 @@ impl Api {
         !matches!(self.ledger.has_hidden_entries(topic).await, Ok(false))
     }
 
-    /// Warns if the topics and records of a search have hidden entries. It must not depend on any
-    /// other filter, or it would confirm a guess.
+    /// Warns if the topics and records of a search have hidden entries. The warning must not
+    /// depend on any other filter, or it would confirm a guess of a hidden entry's content.
     pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<Notice> {
         if search.is_empty() {
             return None;

@@ -57,7 +57,9 @@ pub(crate) fn not_final_yet(subject: &str, idempotency: Naming) -> ApiError {
 pub(crate) fn not_kept(id: &Hash, idempotency: Naming) -> ApiError {
     let detail = format!("payload {id} was given up, and no decision is known to have executed it");
     let mut fix = retry_instructions(idempotency);
-    if unix_ms() + MIN_AHEAD_MS > idempotency.valid_until_ms {
+    // Such a retry would be too late to execute, and can only report on the first attempt.
+    let is_nearly_expired = unix_ms() + MIN_AHEAD_MS > idempotency.valid_until_ms;
+    if is_nearly_expired {
         fix += "; if the response says that they did not, submit them under a new Idempotency-Key";
     }
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_kept", detail)

@@ -206,12 +206,21 @@ pub(crate) fn sequence(
 
 /// Parses the address of a vertex, `LANE/HEIGHT`.
 pub(crate) fn vertex(text: &str) -> Result<(NodeId, Height), ApiError> {
+    // Any number of so many digits fits a `u32`, and `MAX_INTEGER`, respectively.
+    const LANE_DIGITS: usize = 9;
+    const HEIGHT_DIGITS: usize = 18;
+
     let is_number = |text: &str, max_digits| {
         text.len() <= max_digits && text.bytes().all(|byte| byte.is_ascii_digit())
     };
     let read = |(lane, height): (&str, &str)| {
-        let fits = is_number(lane, 9) && is_number(height, 18) && !height.starts_with('0');
-        fits.then_some((NodeId(lane.parse().ok()?), Height(height.parse().ok()?)))
+        let fits = is_number(lane, LANE_DIGITS)
+            && is_number(height, HEIGHT_DIGITS)
+            && !height.starts_with('0');
+        if !fits {
+            return None;
+        }
+        Some((NodeId(lane.parse().ok()?), Height(height.parse().ok()?)))
     };
 
     text.split_once('/').and_then(read).ok_or_else(|| {
@@ -228,7 +237,10 @@ pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
         // This character stands for bytes of the query that are not UTF-8. Topics in another
         // encoding would all become the same one.
         let is_whole = !text.contains(char::REPLACEMENT_CHARACTER);
-        Topic::new(text).ok().filter(|_| is_whole).ok_or_else(|| bad("topic", text, &expected))
+        match Topic::new(text) {
+            Ok(topic) if is_whole => Ok(topic),
+            _ => Err(bad("topic", text, &expected)),
+        }
     };
     text.map(read).transpose()
 }

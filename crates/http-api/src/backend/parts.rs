@@ -49,7 +49,9 @@ impl Api {
                 _ => return Ok(None),
             }
         }
-        Ok((event.len() == size && sha256(&event) == digest).then_some(event))
+
+        let is_intact = event.len() == size && sha256(&event) == digest;
+        Ok(if is_intact { Some(event) } else { None })
     }
 
     /// Returns true if the oldest part of an event is still here. Retention deletes that one first.

@@ -38,9 +38,9 @@ pub(crate) struct StreamSlot {
 }
 
 impl Slots {
-    /// Revokes the oldest slot of the caller that has most, for one that holds `held` slots.
-    /// Returns false unless the former has at least two more, so the shares converge and do not
-    /// swap.
+    /// Revokes the oldest slot of the caller that has most, for a new stream of a caller that
+    /// holds `held` slots. Revokes nothing and returns false unless the largest share is at least
+    /// `held + 2`, so that the shares converge and do not swap.
     fn revoke_one(&mut self, held: usize) -> bool {
         let largest = self.by_caller.values_mut().max_by_key(|streams| streams.len());
         let largest = largest.filter(|streams| streams.len() > held + 1);
@@ -58,7 +58,12 @@ impl Streams {
         let mut slots = self.slots();
         let held = slots.by_caller.get(&caller).map_or(0, BTreeMap::len);
         let total: usize = slots.by_caller.values().map(BTreeMap::len).sum();
-        if held >= MAX_STREAMS_PER_CALLER || (total >= MAX_STREAMS && !slots.revoke_one(held)) {
+        if held >= MAX_STREAMS_PER_CALLER {
+            return None;
+        }
+
+        // When all slots are in use, the caller gets one only if another caller loses one.
+        if total >= MAX_STREAMS && !slots.revoke_one(held) {
             return None;
         }
 

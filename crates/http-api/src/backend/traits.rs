@@ -4,15 +4,14 @@
 //! (enough nodes to include an honest one), and a history reader on the archive in a bucket.
 //!
 //! A *payload* is the bytes that a client submits, with an optional label (its *topic*) and a
-//! validity window. An *entry* is a payload that holds a log event, as the *intake* routes write
-//! it. Each validator (voting node) packs payloads into blocks, its *vertices*, which form its
-//! *lane*. A *decision* of the validators orders vertices, and is stored as a *record* with a
-//! number, its *sequence*. An ordered payload *executes*, that is, joins the ledger, unless it is a
-//! duplicate or outside its validity. A [`Place`] is its position and that outcome.
+//! validity window. An *entry* is a payload that holds a log event.
+//!
+//! A *decision* of the validators (voting nodes) orders payloads, and is stored as a *record* with
+//! a number, its *sequence*. An ordered payload *executes*, that is, joins the ledger, unless it is
+//! a duplicate or outside its validity. A [`Place`] is its position and that outcome.
 //!
 //! The records form a *chain*, which a signed *genesis* defines. A restore from a backup starts a
-//! new chain that *continues* the old one. An *epoch* is a period with a fixed set of validators.
-//! Nodes *prune* (delete) old records, and the admins hide entries by *erasure orders*.
+//! new chain that *continues* the old one. Nodes *prune* (delete) old records.
 
 use crate::{
     backend::{
@@ -107,9 +106,9 @@ pub trait ReadBackend: Send + Sync {
         interval_ms: Option<NonZeroU64>,
     ) -> BackendFuture<'_, SourceList>;
 
-    /// Returns the spans that erasure orders hide, complete for the records from `from` on. The
-    /// backend has applied them to all its results. The default is for a backend that hides
-    /// nothing.
+    /// Returns the spans of entries that the admins have hidden by *erasure orders*, complete for
+    /// the records from `from` on. The backend has applied them to all its results. The default is
+    /// for a backend that hides nothing.
     fn masks(&self, _from: Sequence) -> BackendFuture<'_, Arc<Masks>> {
         ready(Ok(Arc::default())).boxed()
     }
@@ -127,7 +126,7 @@ pub trait ReadBackend: Send + Sync {
     }
 
     /// Returns a payload's receipt, the offline proof of its outcome. The receipt may leave out the
-    /// epoch changes that [`Self::epochs`] returns.
+    /// changes of *epoch* (a period with a fixed set of validators) that [`Self::epochs`] returns.
     fn receipt(&self, id: Hash) -> BackendFuture<'_, Box<Receipt>>;
 
     /// Returns the proposal that the validators voted on for a record, unless it is pruned.
@@ -188,6 +187,8 @@ pub trait ReadBackend: Send + Sync {
     /// Returns the sequence that ordered the vertex at this height of a lane. If none has yet, it
     /// returns the one after the newest. If the record was deleted, it returns any sequence before
     /// the first one that is kept.
+    ///
+    /// Each validator packs payloads into blocks, its *vertices*, which form its *lane*.
     fn ordered(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Sequence>;
 
     /// Returns the vertex at this height of a lane, if a record that is kept ordered it.
@@ -299,7 +300,8 @@ pub trait WriteBackend: Send + Sync {
         Ok(())
     }
 
-    /// Checks that the caller may start an intake request, so that a refused one is not decoded.
+    /// Checks that the caller may start an *intake* request (the events of a log shipper), so that
+    /// a refused one is not decoded.
     ///
     /// # Errors
     /// The server is overloaded.
@@ -390,6 +392,7 @@ pub(crate) async fn resubmit<B: WriteBackend + ?Sized>(
                     *slot = Some(id);
                 }
                 Err(error) if error.status() != StatusCode::TOO_MANY_REQUESTS => return Err(error),
+                // After a 429, or an outcome that stored nothing, the next round submits it again.
                 _ => {}
             }
         }

@@ -48,7 +48,7 @@ pub(crate) fn add_defaults(headers: &mut HeaderMap) {
 pub(crate) async fn with_response_headers(router: Layered, request: Request) -> Response {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let tags = request.headers().get_all(header::IF_NONE_MATCH).iter();
-    let client_tags: Vec<HeaderValue> = tags.filter(|_| is_read).cloned().collect();
+    let client_tags: Vec<HeaderValue> = if is_read { tags.cloned().collect() } else { Vec::new() };
 
     let mut response = router.handle(request).await;
     let headers = response.headers_mut();

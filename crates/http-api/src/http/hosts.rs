@@ -45,6 +45,7 @@ impl Hosts {
         let Some((allowed, host)) = self.0.as_ref().zip(headers.get(header::HOST)) else {
             return Ok(());
         };
+        // Rebinding needs a name that DNS resolves, so any IP address passes, here with its port.
         if host.to_str().is_ok_and(|host| host.parse::<SocketAddr>().is_ok()) {
             return Ok(());
         }
@@ -53,11 +54,10 @@ impl Hosts {
         let authority = host.parse::<Authority>().ok();
         let name = authority.as_ref().map_or(host.as_str(), Authority::host);
         let address = name.trim_start_matches('[').trim_end_matches(']');
-        if address.parse::<IpAddr>().is_ok()
-            || name == "localhost"
-            || name.ends_with(".localhost")
-            || allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
-        {
+        let is_address = address.parse::<IpAddr>().is_ok();
+        let is_localhost = name == "localhost" || name.ends_with(".localhost");
+        let is_allowed = allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name));
+        if is_address || is_localhost || is_allowed {
             return Ok(());
         }
 

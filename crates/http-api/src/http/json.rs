@@ -12,6 +12,7 @@ const EXCERPT_BYTES: usize = 100;
 
 /// Parses a JSON object, after a UTF-8 byte order mark if there is one.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    // UTF-16 shows in its byte order mark, or in the zero byte beside the opening brace.
     if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, b'{', ..] | [b'{', 0, ..]) {
         return Err("it is UTF-16, and JSON must be UTF-8".to_owned());
     }

@@ -52,7 +52,10 @@ impl WriteApi {
     async fn end_of_validity(&self, valid_until_ms: u64) -> Result<Option<Sequence>, ApiError> {
         let newest = *self.ledger.newest()?.borrow();
         let end = self.ledger.first_since(self.ledger.first()?, valid_until_ms + 1).await?;
-        Ok(Some(end).filter(|end| Some(*end) <= newest))
+
+        // Only an existing record that is later than the validity proves that no more can come.
+        let is_decided = newest.is_some_and(|newest| end <= newest);
+        Ok(if is_decided { Some(end) } else { None })
     }
 
     /// Reads the records of the entries' common validity, and returns for each entry whether it is
@@ -63,7 +66,11 @@ impl WriteApi {
         let valid_until_ms = last.valid_until_ms;
         let earliest_ms = valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
         let mut from = self.ledger.first_since(first, earliest_ms).await?;
-        if (from <= first && first > Sequence(1)) || self.live.older_id(last).await?.is_some() {
+
+        // If the validity reaches back to the oldest record here, and older ones existed, an entry
+        // may be in one of those. An `older_id` means that it was valid only before a restore.
+        let may_be_deleted = from <= first && first > Sequence(1);
+        if may_be_deleted || self.live.older_id(last).await?.is_some() {
             return Ok(None);
         }
 
@@ -72,7 +79,8 @@ impl WriteApi {
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
         let mut absent: HashSet<&str> = ids.iter().map(String::as_str).collect();
         for _ in 0..MAX_PAGES {
-            if absent.is_empty() || end.is_some_and(|end| end <= from) {
+            let has_read_whole_validity = end.is_some_and(|end| end <= from);
+            if absent.is_empty() || has_read_whole_validity {
                 return Ok(Some(ids.iter().map(|id| absent.contains(id.as_str())).collect()));
             }
 
@@ -82,9 +90,11 @@ impl WriteApi {
                 absent.remove(executed.id.as_str());
             }
 
-            if page.next <= from.0 && !absent.is_empty() {
-                // The ledger's time stands still while it is idle. This check advances it, so that
-                // the retry can succeed.
+            let is_past_newest_record = page.next <= from.0;
+            if is_past_newest_record && !absent.is_empty() {
+                // No record is later than the validity yet, so the missing entries may still
+                // execute. The ledger's time stands still while it is idle. `is_absent` is called
+                // because it advances that time, so that the sender's retry can succeed.
                 let missing = entries.iter().zip(&ids).find(|(_, id)| absent.contains(id.as_str()));
                 if let Some((entry, _)) = missing {
                     self.is_absent(entry.clone(), now_ms).await?;

@@ -117,38 +117,46 @@ impl WritePermissions {
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         check_reserved(self.reserved.as_ref(), topic)?;
 
-        // This precedes the rules of topics, so that a gateway learns that no retry will succeed.
+        // `cretoai_entry::is_reserved` recognizes an envelope. This check precedes the rules of
+        // topics, so that a gateway learns that no retry will succeed.
         if self.relay == Relay::Refused && cretoai_entry::is_reserved(data) {
             let detail = "this server is its own intake, and accepts no entries from a gateway";
-            return Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
-                .field(RELAYED_FIELD)
-                .fix("send the event to POST /v1/intake/{topic}"));
+            return Err(intake_only("reserved_envelope", RELAYED_FIELD, detail));
         }
 
-        let is_reserved =
-            |topic: &&Topic| self.rules.iter().any(|rules| rules.get(topic).is_some());
-        let (code, field, detail) = if self.relay == Relay::Authenticated {
+        // The node's own gateway runs an intake, so it may write all that an intake writes.
+        if self.relay == Relay::Authenticated {
             return Ok(());
-        } else if let Some(topic) = topic.filter(is_reserved) {
-            let detail = format!("topic {:?} is reserved for the intake", topic.as_str());
-            ("reserved_topic", "topic", detail)
-        } else if cretoai_entry::is_reserved(data) {
-            if self.relay == Relay::Unauthenticated {
-                return check_anonymous(data);
-            }
-            let detail = "the payload is an entry envelope, which only the intake writes";
-            ("reserved_envelope", "data", detail.to_owned())
-        } else {
-            return Ok(());
-        };
+        }
 
-        Err(ApiError::new(StatusCode::BAD_REQUEST, code, detail)
-            .field(field)
-            .fix("send the event to POST /v1/intake/{topic}"))
+        if let Some(topic) = topic
+            && self.rules.iter().any(|rules| rules.get(topic).is_some())
+        {
+            let detail = format!("topic {:?} is reserved for the intake", topic.as_str());
+            return Err(intake_only("reserved_topic", "topic", &detail));
+        }
+
+        let is_envelope = cretoai_entry::is_reserved(data);
+        if !is_envelope {
+            return Ok(());
+        }
+        if self.relay == Relay::Unauthenticated {
+            return check_anonymous(data);
+        }
+        let detail = "the payload is an entry envelope, which only the intake writes";
+        Err(intake_only("reserved_envelope", "data", detail))
     }
 }
 
-/// Accepts a well-formed entry without a sender, or a part, which is meaningless without its entry.
+/// Returns the 400 for a raw payload that only the intake may write.
+fn intake_only(code: &'static str, field: &'static str, detail: &str) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, code, detail)
+        .field(field)
+        .fix("send the event to POST /v1/intake/{topic}")
+}
+
+/// Accepts a well-formed entry without a sender, or a part (a piece of a large event), which is
+/// meaningless without its entry.
 fn check_anonymous(data: &[u8]) -> Result<(), ApiError> {
     match cretoai_entry::read(data) {
         Some(Stored::Entry(entry)) if entry.metadata.sender == ANONYMOUS => Ok(()),

@@ -125,11 +125,16 @@ async fn submit_batch(
 
         let mut batch = read_batch(&api, caller, request).await?;
         if let Some(Extension(RequestCounter(count))) = request_counter {
+            // Each payload counts as a request, and the first was counted with the request itself.
             count(batch.payloads.len() - 1);
         }
 
         // Reading the body may have taken seconds.
         let now_ms = api.live.time_ms()?;
+
+        // A sender that does not wait, and a gateway, expect results that are not final. For any
+        // other sender without a key the server generates one. `generated` thus also says that the
+        // batch must execute whole, or else fail with that key for the retry.
         let reads_outcomes = wait.is_zero() || permissions.is_relay();
         let generated =
             if reads_outcomes { None } else { defaults.generate_key(&batch.payloads, now_ms) };
@@ -147,13 +152,14 @@ async fn submit_batch(
     let results = unless_not_ready(results)?;
     if let Some(failure) = failure {
         let is_accepted = |result: &BatchAnswer| result.payload.is_some();
-        let mark = results.answers.iter().any(is_accepted).then_some(Extension(PartlyAccepted));
+        let is_partly_accepted = results.answers.iter().any(is_accepted);
+        let mark = if is_partly_accepted { Some(Extension(PartlyAccepted)) } else { None };
         let failure = failure.member("answers", serde_json::json!(results.answers));
         return Ok((mark, failure).into_response());
     }
 
     // This tells a gateway that it may send its next batches in the binary form.
-    let offer = permissions.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
+    let offer = if permissions.is_relay() { Some([(ACCEPT_POST, PAYLOAD_LIST)]) } else { None };
     Ok((offer, Json(results)).into_response())
 }
 

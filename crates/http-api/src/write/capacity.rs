@@ -46,7 +46,8 @@ pub(crate) fn out_of_memory() -> ApiError {
 }
 
 impl Capacity {
-    /// Returns an empty charge for a body that announces this length.
+    /// Returns an empty charge for a body that announces this length. A small body is received into
+    /// the reserve, and one of unknown length counts as large.
     pub(crate) fn charge_for_body(&self, caller: Caller, content_length: Option<u64>) -> Charge {
         let is_small = content_length.is_some_and(|bytes| bytes <= SMALL_BODY);
         let budget = if is_small { &self.reserve } else { &self.budget };
@@ -56,12 +57,17 @@ impl Capacity {
     /// Charges `bytes` to the caller. A small charge falls back to the reserve if the budget is
     /// full.
     pub(crate) fn charge(&self, caller: Caller, bytes: usize) -> Result<Charge, ApiError> {
-        let charge = |budget: &Arc<Budget>| {
-            let mut charge = budget.charge(caller);
-            charge.grow(bytes).then_some(charge)
-        };
-        let reserve = (bytes <= SMALL_CHARGE).then_some(&self.reserve);
-        charge(&self.budget).or_else(|| charge(reserve?)).ok_or_else(out_of_memory)
+        let mut charge = self.budget.charge(caller);
+        if charge.grow(bytes) {
+            return Ok(charge);
+        }
+        drop(charge);
+
+        if bytes > SMALL_CHARGE {
+            return Err(out_of_memory());
+        }
+        let mut charge = self.reserve.charge(caller);
+        if charge.grow(bytes) { Ok(charge) } else { Err(out_of_memory()) }
     }
 }
 

@@ -1,10 +1,13 @@
 //! Turns the log events of a request into entries, submits them, and waits until they are final.
 //!
 //! A *payload* is the ledger's unit of storage. Its id covers its bytes, its key and the end of its
-//! validity, and an id *executes* (is stored) at most once. An *entry* is a payload that wraps one
-//! event in an *envelope* of metadata, and it is *final* once it has executed. An event that is too
-//! large for one payload is stored as *parts*, followed by an entry that lists them. A request is
-//! *named* if its caller sent `Idempotency-Key` and `Valid-Until`.
+//! validity, and an id *executes* (is stored, and so is *final*) at most once. An *entry* is a
+//! payload that wraps one event in an *envelope* of metadata. An event that is too large for one
+//! payload is stored as *parts*, followed by an entry that lists them.
+//!
+//! A request is *named* if its caller sent `Idempotency-Key` and `Valid-Until`, and *expired* once
+//! that time has passed. An expired request can only be the retry of an earlier attempt, so its
+//! payloads are built to learn their ids, and are not submitted.
 //!
 //! An envelope names its request and its position, so equal events are separate entries. The id of
 //! a request is random, unless its caller names it to make retries idempotent. Each payload of an
@@ -27,10 +30,10 @@ use crate::{
         write_state::{Slot, WriteState},
     },
 };
-use axum::http::StatusCode;
+use axum::{body::Bytes, http::StatusCode};
 use cretoai_client::Naming;
 use cretoai_entry::Metadata;
-use cretoai_intake::Event;
+use cretoai_intake::{Event, Rules};
 use cretoai_search::{Fields, Mapping};
 use cretoai_types::{Hash, Payload, TaggedHasher, Topic, encode};
 use futures::future::try_join_all;
@@ -40,6 +43,10 @@ use tokio::task::spawn_blocking;
 /// The validity of a payload whose caller chose none. It is short, because a retry has to wait
 /// until the payloads of its first attempt execute or expire.
 const VALIDITY_MS: u64 = 10_000;
+/// The number of expired payloads that are looked up at a time.
+const CONCURRENT_LOOKUPS: usize = 4;
+/// The bytes of a hash that make up a request id.
+const REQUEST_ID_BYTES: usize = 12;
 
 /// Returns the ID of the server's chain, which every payload id covers.
 pub(crate) fn chain_id(ledger: &dyn ReadBackend) -> Result<Hash, ApiError> {
@@ -55,7 +62,7 @@ async fn executed_earlier(
     valid_until_ms: u64,
 ) -> Result<Vec<Hash>, ApiError> {
     let ids = Payload::ids(payloads, chain_id(ledger)?);
-    for group in ids.chunks(4) {
+    for group in ids.chunks(CONCURRENT_LOOKUPS) {
         let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
         for located in try_join_all(lookups).await? {
             match located.found() {
@@ -110,7 +117,8 @@ pub(crate) struct Entries {
     pub(crate) events: Vec<Event>,
     pub(crate) idempotency: Option<Naming>,
     pub(crate) keys: Keys,
-    /// Whether the entries of an expired request are returned instead of being looked up.
+    /// Whether the sender wants to know which events of an expired request are absent (not stored).
+    /// [`store`] then returns their entries instead of looking them up.
     pub(crate) lists_absent: bool,
     /// How long the payloads may wait to share a round of consensus with others.
     pub(crate) linger: Duration,
@@ -168,18 +176,100 @@ impl Window<'_> {
         } else if valid_until_ms <= now_ms {
             executed_earlier(ledger, &payloads, valid_until_ms).await?
         } else {
-            // Payloads with a short validity must not expire while they linger.
+            // Payloads must not expire while they linger, so they wait for at most a quarter of
+            // their remaining validity.
             let linger = self.linger.min(Duration::from_millis((valid_until_ms - now_ms) / 4));
             let submission = self.permit.submit(payloads, linger);
             self.state.open(slots, submission.clone());
             submission.executed(TIMEOUT).await?;
 
             // `unsettled` also records the ids of a settled window in the state.
-            return self.state.unsettled().map_or(Ok(()), |_| Err(not_final()));
+            let is_settled = self.state.unsettled().is_none();
+            return if is_settled { Ok(()) } else { Err(not_final()) };
         };
         self.state.record(&slots, ids.into_iter().map(Some));
         Ok(())
     }
+
+    /// Stores the parts of the large event at `position`, and returns its entry, which the caller
+    /// has yet to store. The parts must execute first, because the entry lists their ids.
+    async fn store_parts(
+        &mut self,
+        position: usize,
+        metadata: &Metadata,
+        data: Bytes,
+        now_ms: u64,
+    ) -> Result<Vec<u8>, ApiError> {
+        self.flush().await?;
+        for (number, part) in metadata.parts(&data).enumerate() {
+            self.push(Slot::Part(position, number), part).await?;
+        }
+        self.flush().await?;
+        let part_ids = self.state.parts(position);
+
+        // `expired` has the entries of the `position` earlier events, and now also these parts.
+        // The parts are removed: an entry is stored only after them, so it suffices to check that.
+        if let Some(expired) = &mut self.expired {
+            expired.truncate(position);
+        }
+
+        let rules = self.api.live.intake_rules().unwrap_or_default();
+        // An event's time may lack its year, which is then derived from `recorded_ms`. A retry must
+        // build the same entry, and has the same `Valid-Until` but another `now_ms`.
+        let recorded_ms = self.valid_until_ms.unwrap_or(now_ms);
+        let topic = self.topic.clone();
+        let metadata = metadata.clone();
+        let entry = spawn_blocking(move || {
+            entry_of_parts(metadata, &data, &part_ids, topic.as_str(), &rules, recorded_ms)
+        });
+        entry.await.map_err(|error| ApiError::internal(error.to_string()))
+    }
+}
+
+/// Builds the entry that lists the parts of the event `data`. It does not hold the event, so it
+/// carries the event's searchable fields (such as its actor and its time) as attributes.
+fn entry_of_parts(
+    mut metadata: Metadata,
+    data: &[u8],
+    part_ids: &[Hash],
+    topic: &str,
+    rules: &Rules,
+    recorded_ms: u64,
+) -> Vec<u8> {
+    let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
+    let content_type = &metadata.content_type;
+    let mut fields = Fields::of_event(topic, content_type, data, recorded_ms, mapping);
+
+    // A custom profile (a description of an event format) has exceeded its budget, which leaves
+    // all fields unknown. They are derived again without the custom profiles.
+    if fields.is_unevaluated {
+        let without_profiles = Mapping { profiles: &[], ..mapping };
+        fields = Fields::of_event(topic, content_type, data, recorded_ms, without_profiles);
+    }
+
+    metadata.attributes.extend(fields.into_attributes());
+    metadata.in_parts(data, part_ids)
+}
+
+/// Returns the request id, which each envelope has before its event's position.
+///
+/// A named request derives it from the caller's key and time, so that a retry builds the same
+/// entries at any server. Any other request, also one with only a `Valid-Until`, uses `random_key`.
+/// Retries depend on this derivation, also across an upgrade.
+fn request_id(
+    shared: &Metadata,
+    topic: &Topic,
+    idempotency: Option<Naming>,
+    keys: Keys,
+    random_key: [u8; 16],
+) -> String {
+    let has_callers_key = !matches!(keys, Keys::Random);
+    let (key, until) = match idempotency {
+        Some(named) if has_callers_key => (named.key, Some(named.valid_until_ms)),
+        _ => (random_key, None),
+    };
+    let hash = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
+    hex::encode(&hash.0[..REQUEST_ID_BYTES])
 }
 
 /// Stores each event as an entry, unless `state` has it already, and records the ids there.
@@ -196,15 +286,11 @@ pub(crate) async fn store(
     let topic = &topic;
     let valid_until_ms = idempotency.map(|idempotency| idempotency.valid_until_ms);
 
-    // Derives the request id, which each envelope has before its position.
-    let name = idempotency.filter(|_| !matches!(keys, Keys::Random));
-    let (key, until) = name.map_or((state.key, None), |name| (name.key, valid_until_ms));
-    // Retries depend on this derivation, also across an upgrade.
-    let request_id = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, until)));
-    let request_id = hex::encode(&request_id.0[..12]);
+    let request_id = request_id(&shared, topic, idempotency, keys, state.key);
 
     let now_ms = live.time_ms()?;
-    let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
+    let is_expired = valid_until_ms.is_some_and(|end| end <= now_ms);
+    let expired = if lists_absent && is_expired { Some(Vec::new()) } else { None };
     let mut window = Window {
         api,
         permit,
@@ -219,7 +305,7 @@ pub(crate) async fn store(
     };
 
     let mut metadata = shared.clone();
-    let mut batch_attributes = None;
+    let mut event_attributes = None;
     for (position, event) in events.into_iter().enumerate() {
         if window.state.id(Slot::Entry(position)).is_some() {
             continue;
@@ -230,53 +316,21 @@ pub(crate) async fn store(
         // Writing to memory cannot fail.
         write!(metadata.id, "{request_id}-{position}").unwrap_or_default();
         metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
-        if event.attributes != batch_attributes {
-            batch_attributes = event.attributes;
+        // The attributes are rebuilt only if they differ from those of the previous event.
+        if event.attributes != event_attributes {
+            event_attributes = event.attributes;
             metadata.attributes.clone_from(&shared.attributes);
-            metadata.attributes.extend(batch_attributes.as_deref().cloned().unwrap_or_default());
+            metadata.attributes.extend(event_attributes.as_deref().cloned().unwrap_or_default());
         }
 
-        let entry = match &salt {
+        let single_payload = match &salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),
             None => metadata.inline(&data),
         };
-        let entry = match entry {
+        let entry = match single_payload {
             Some(entry) => entry,
-            None => {
-                // The event is too large for one payload. Its parts must execute first, because the
-                // entry lists their ids.
-                window.flush().await?;
-                for (number, part) in metadata.parts(&data).enumerate() {
-                    window.push(Slot::Part(position, number), part).await?;
-                }
-                window.flush().await?;
-                let ids = window.state.parts(position);
-                // An entry is stored only after its parts, so it alone is checked.
-                window.expired.iter_mut().for_each(|expired| expired.truncate(position));
-
-                // The entry does not hold the event, so it carries the searchable fields as
-                // attributes.
-                let rules = live.intake_rules().unwrap_or_default();
-                // A retry must derive the same year.
-                let recorded_ms = valid_until_ms.unwrap_or(now_ms);
-                let topic = topic.clone();
-                let mut metadata = metadata.clone();
-                let entry = spawn_blocking(move || {
-                    let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
-                    let topic = topic.as_str();
-                    let content_type = &metadata.content_type;
-                    let derive_fields = |mapping| {
-                        Fields::of_event(topic, content_type, &data, recorded_ms, mapping)
-                    };
-                    let mut fields = derive_fields(mapping);
-                    if fields.is_unevaluated {
-                        fields = derive_fields(Mapping { profiles: &[], ..mapping });
-                    }
-                    metadata.attributes.extend(fields.into_attributes());
-                    metadata.in_parts(&data, &ids)
-                });
-                entry.await.map_err(|error| ApiError::internal(error.to_string()))?
-            }
+            // The event is too large for one payload.
+            None => window.store_parts(position, &metadata, data, now_ms).await?,
         };
         window.push(Slot::Entry(position), entry).await?;
     }

@@ -54,6 +54,7 @@ impl DirectPermit {
             Err(error) => error,
         };
 
+        // `not_final` means that the commit timed out. Any other error is a rejection.
         let is_pending = error.code() == not_final().code();
         submission.fail(error);
 
@@ -78,6 +79,9 @@ impl DirectPermit {
     ) -> Result<(), ApiError> {
         let Self { ledger, live, charge, .. } = self;
         let valid_until_ms = payloads.first().map_or(0, |first| first.valid_until_ms);
+
+        // A submission is *orphaned* once its request has ended and no write is kept for a retry.
+        // Nobody can read the result then, so the work stops.
         let is_awaited = || is_pending && !submission.is_orphaned();
 
         while is_awaited() && live.time_ms()? < valid_until_ms {
@@ -99,7 +103,8 @@ impl DirectPermit {
 
         for (id, slot) in ids.into_iter().zip(executed) {
             if slot.is_none() && !submission.is_orphaned() {
-                *slot = has_executed(&*ledger, id, valid_until_ms).await?.then_some(id);
+                let is_stored = has_executed(&*ledger, id, valid_until_ms).await?;
+                *slot = if is_stored { Some(id) } else { None };
             }
         }
         Ok(())

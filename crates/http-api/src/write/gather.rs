@@ -3,7 +3,7 @@
 //! A *gateway* is a proxy that sends its clients' writes to a node as batches of *payloads*. The
 //! nodes order payloads by *decisions*, rounds of consensus that each cost traffic and disk space.
 //!
-//! An idle node starts a decision for the first payloads that it gets at once. A batch that came a
+//! An idle node starts a decision as soon as it gets its first payloads. A batch that came a
 //! millisecond later would need a decision of its own, so such batches wait here, and reach the
 //! ledger together. The node charges all of them to the caller of the first. Gateways keep such
 //! batches small.
@@ -41,8 +41,11 @@ impl Gathering {
         {
             let mut batches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             batches.push((payloads, reply));
-            // A task of its own submits them, because the first request may be cancelled.
-            if batches.len() == 1 {
+
+            // The first batch starts the timer for all that join it. A task of its own submits
+            // them, because the first request may be cancelled.
+            let is_first = batches.len() == 1;
+            if is_first {
                 tokio::spawn(self.clone().flush(Arc::clone(live), delay.min(MAX_DELAY)));
             }
         }
@@ -61,7 +64,9 @@ impl Gathering {
             all.extend(payloads);
         }
 
-        let mut results = live.submit_all(all, Duration::ZERO).await.into_iter();
+        // Gateways learn outcomes by following the ledger, so nobody waits for them here.
+        let wait = Duration::ZERO;
+        let mut results = live.submit_all(all, wait).await.into_iter();
         for (count, reply) in replies {
             // The gateway may have left.
             drop(reply.send(results.by_ref().take(count).collect()));

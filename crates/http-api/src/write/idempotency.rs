@@ -65,13 +65,18 @@ pub(crate) fn intake_idempotency(
     headers: &HeaderMap,
     now_ms: u64,
 ) -> Result<(Option<Naming>, Option<Delivery>), ApiError> {
-    let idempotency = headers
-        .contains_key(VALID_UNTIL)
-        .then(|| parse_idempotency(headers, now_ms))
-        .transpose()?;
+    let idempotency = if headers.contains_key(VALID_UNTIL) {
+        Some(parse_idempotency(headers, now_ms)?)
+    } else {
+        None
+    };
+    if !headers.contains_key(KEY) {
+        return Ok((idempotency, None));
+    }
+
     let delivery =
         if idempotency.is_some() { Delivery::ExactlyOnce } else { Delivery::AtLeastOnce };
-    Ok((idempotency, headers.contains_key(KEY).then_some(delivery)))
+    Ok((idempotency, Some(delivery)))
 }
 
 /// Returns the values of `Idempotency-Key` as they were sent. Two deliveries of a webhook may
@@ -163,7 +168,9 @@ impl BatchDefaults {
         crate::backend::parameters::topic(topic.as_deref())?;
         let key = header(headers, KEY)?.as_deref().map(parse_key).transpose()?;
         // Any payload may have a key of its own, and so be a retry.
-        let until = header(headers, VALID_UNTIL)?.map(|text| valid_until(&text, true, now_ms));
+        let may_be_a_retry = true;
+        let until =
+            header(headers, VALID_UNTIL)?.map(|text| valid_until(&text, may_be_a_retry, now_ms));
         Ok(Self { topic, key, valid_until_ms: until.transpose()? })
     }
 
@@ -189,6 +196,7 @@ impl BatchDefaults {
         payloads: &mut [BatchedPayload],
         now_ms: u64,
     ) -> Result<(), ApiError> {
+        // Counts the payloads so far by their data, their topic and their `Valid-Until`.
         let mut seen: HashMap<(&str, Option<&str>, u64), u32> = HashMap::new();
         for BatchedPayload { data, topic, idempotency_key, valid_until } in payloads {
             if topic.is_none() {

@@ -125,7 +125,8 @@ impl IntakeMetrics {
         let source = (topic.clone(), Arc::clone(sender));
         let has_series =
             sources.contains(&source) || (sources.len() < MAX_SOURCES && sources.insert(source));
-        let labels = if has_series { [topic.as_str(), sender] } else { [""; 2] };
+        let overflow_labels = [""; 2];
+        let labels = if has_series { [topic.as_str(), sender] } else { overflow_labels };
         self.events.with_label_values(&labels).inc_by(events);
         self.opaque.with_label_values(&labels).inc_by(opaque);
         self.unsplit.with_label_values(&labels).inc_by(warning.is_some().into());
@@ -191,9 +192,12 @@ impl IntakeMetrics {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
         let key = (Arc::clone(sender), reason);
-        logged.len() < MAX_SOURCES
-            && !logged.contains_key(&key)
-            && logged.insert(key, now).is_none()
+        if logged.len() >= MAX_SOURCES || logged.contains_key(&key) {
+            return false;
+        }
+
+        logged.insert(key, now);
+        true
     }
 }
 

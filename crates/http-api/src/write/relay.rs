@@ -72,7 +72,9 @@ pub(crate) async fn submit(
         .iter()
         .try_for_each(|payload| permissions.check(payload.topic.as_ref(), &payload.data))?;
 
-    let results = match head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse().ok()) {
+    // With `GATHER`, the batch waits for those of other gateways, to share a round of consensus.
+    let gather_ms = head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
+    let results = match gather_ms {
         Some(ms) => api.gathering().submit(&api.live, payloads, Duration::from_millis(ms)).await?,
         None => api.live.submit_all(payloads, Duration::ZERO).await,
     };

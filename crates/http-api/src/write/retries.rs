@@ -4,6 +4,9 @@
 //! *entries*, and which *payloads* (submitted units) still await their outcome. Requests are equal
 //! if they have the same sender and *fingerprint*, a hash of their content.
 //!
+//! A write is *settled* once the outcome of all its submitted payloads is known, and *void* if none
+//! of them was stored. The server *probes* a half-closed connection to see if its client has left.
+//!
 //! Shippers cannot send an idempotency key, and two equal requests may well be two events, such as
 //! heartbeats. So a write is never matched by its content alone. It is remembered only if its
 //! client waited and certainly got no 200, and it moves to the one equal request that takes it
@@ -55,9 +58,14 @@ struct Remembered {
 impl Remembered {
     /// Returns true if the request has ended, and its outcome has been known for [`RETENTION`].
     fn is_expired(&self, now: Instant) -> bool {
+        // A locked state means that the request is still running.
         let Ok(mut state) = self.write.write.try_lock() else { return false };
-        state.unsettled().is_none()
-            && now >= state.settled_at().map_or(self.since, |at| at.max(self.since)) + RETENTION
+        if state.unsettled().is_some() {
+            return false;
+        }
+
+        let retained_since = state.settled_at().map_or(self.since, |at| at.max(self.since));
+        now >= retained_since + RETENTION
     }
 
     /// Returns true if none of the write's payloads was stored after all.
@@ -103,7 +111,9 @@ impl Memory {
     /// Drops a write, and counts that unless it had stored nothing.
     fn forget(&mut self, sender: &str, number: u64, reason: ForgetReason, metrics: Metrics<'_>) {
         let removed = self.remove(sender, number).filter(|removed| !removed.is_void());
-        if let Some((metrics, _)) = metrics.zip(removed) {
+        if removed.is_some()
+            && let Some(metrics) = metrics
+        {
             metrics.forgot(reason);
         }
     }
@@ -191,7 +201,8 @@ impl Retries {
         }
     }
 
-    /// Removes and returns the oldest write with this fingerprint, other than the caller's `own`.
+    /// Removes and returns the oldest write with this fingerprint, other than the caller's `own`,
+    /// which is here if the caller's client has left. Void and expired ones are dropped on the way.
     pub(crate) fn take(
         &self,
         now: Instant,

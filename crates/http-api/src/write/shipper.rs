@@ -101,12 +101,14 @@ impl Shipper {
 
         let (topic, rest) = path.split_once('/').unwrap_or((path, ""));
         let content_type = request.headers().get(header::CONTENT_TYPE);
-        let protocol = match content_type.and_then(|value| Format::of(value.to_str().ok()?, false))
-        {
-            Some(Format::OtlpProtobuf) => Protocol::OtlpProtobuf,
-            _ if rest.starts_with("v1/logs") => Protocol::OtlpJson,
-            _ => Protocol::Plain,
-        };
+        // Only Protobuf is recognized here, which is OTLP on any path. JSON is OTLP by its path.
+        let assumes_otlp = false;
+        let protocol =
+            match content_type.and_then(|value| Format::of(value.to_str().ok()?, assumes_otlp)) {
+                Some(Format::OtlpProtobuf) => Protocol::OtlpProtobuf,
+                _ if rest.starts_with("v1/logs") => Protocol::OtlpJson,
+                _ => Protocol::Plain,
+            };
         let topic = percent_decode_str(topic).decode_utf8_lossy().into();
         Self { protocol, sender, topic, is_batch: rest == "batch" }
     }
@@ -121,7 +123,8 @@ impl Protocol {
     /// is not UTF-8 stays percent-encoded, and repeated ones are joined by commas.
     pub(crate) fn attributes(self, uri: &Uri) -> BTreeMap<String, String> {
         let mut attributes = BTreeMap::<String, String>::new();
-        let query = uri.query().filter(|_| matches!(self, Self::HecRaw | Self::HecEvents));
+        let is_hec = matches!(self, Self::HecRaw | Self::HecEvents);
+        let query = if is_hec { uri.query() } else { None };
         let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
         for (name, sent) in pairs.filter(|(name, _)| HEC_ATTRIBUTES.contains(name)) {
             let spaced = sent.replace('+', " ");
@@ -152,10 +155,15 @@ impl Protocol {
         let text = Problem::from(&error).sentence();
         // `google.rpc.Code`, and the status code of HEC.
         let (rpc, hec) = match error.status() {
+            // UNAUTHENTICATED, and "Invalid authorization".
             StatusCode::UNAUTHORIZED => (16, 3),
+            // PERMISSION_DENIED, and "Incorrect index".
             StatusCode::FORBIDDEN if error.code() == "forbidden_topic" => (7, 7),
+            // PERMISSION_DENIED, and "Invalid token".
             StatusCode::FORBIDDEN => (7, 4),
+            // UNAVAILABLE, and "Server is busy".
             StatusCode::SERVICE_UNAVAILABLE => (14, 9),
+            // INVALID_ARGUMENT, and "Invalid data format".
             _ => (3, 6),
         };
 

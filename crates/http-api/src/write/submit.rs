@@ -8,7 +8,8 @@
 //!
 //! A payload's id covers its `Idempotency-Key` and `Valid-Until` (together a [`Naming`]), and an id
 //! executes at most once. A retry therefore gets the outcome of the first attempt, even after its
-//! validity has ended.
+//! validity has ended. Such an *expired* submission is not handed to the ledger as a new one:
+//! `resolve_expired` finds out what became of its earlier attempts.
 
 mod head;
 
@@ -66,7 +67,8 @@ impl WriteApi {
         let Head { caller, permissions, wait, prefix, form, mut has_key, content_length, body } =
             head;
         let mut charge = self.receiving.charge(caller);
-        let limits = if form.is_some() { &PAYLOAD } else { &JSON };
+        let is_binary = form.is_some();
+        let limits = if is_binary { &PAYLOAD } else { &JSON };
         let data = read_body_with_length(limits, content_length, body, &mut charge).await?;
         drop(charge);
 
@@ -92,23 +94,13 @@ impl WriteApi {
         let settled = self.settle(caller, topic, idempotency, data, now_ms, wait).await;
 
         // A sender without a key may read only the status, and would mistake a 202 for success.
+        // Only three kinds of sender expect a 202: one that chose a key and so can retry, one that
+        // asked not to wait, and a gateway, which learns outcomes by following the ledger.
         let reads_outcome = has_key || wait.is_zero() || permissions.is_relay();
         let (code, status) =
             if reads_outcome { settled? } else { require_final(settled, idempotency)? };
 
-        let mut body = Vec::with_capacity(RESPONSE_BYTES);
-        serde_json::to_writer(&mut body, &status).map_err(|e| ApiError::internal(e.to_string()))?;
-        let mut response = Response::new(Body::from(body));
-        *response.status_mut() = code;
-        let headers = response.headers_mut();
-        headers
-            .insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
-        if code == StatusCode::ACCEPTED {
-            let location = HeaderValue::try_from(format!("{prefix}/v1/payloads/{}", status.id));
-            let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
-            headers.insert(header::LOCATION, location);
-        }
-        Ok(response)
+        status_response(code, &status, &prefix)
     }
 
     /// Submits the payloads of a batch that came at `now_ms` together, and returns their results in
@@ -129,12 +121,13 @@ impl WriteApi {
         let mut late = Vec::new();
         let admission = self.live.admit_payloads();
 
-        // Sorts each payload into `in_time`, of which only the key and the validity stay here, or
-        // into `late`, for which it returns `None`.
+        // A payload that is still valid goes into `in_time`, and its class is `Some` of its key and
+        // validity. The lookup of an expired one goes into `late`, and its class is `None`.
         let classify = |item: BatchedPayload| -> Result<Option<Naming>, ApiError> {
-            // A payload with a key may be a retry, and only its id shows whether the first try
-            // can still execute.
-            if is_new || item.idempotency_key.is_none() {
+            // A backend that admits no new payloads must still see a possible retry: only the id
+            // shows whether its first attempt can still execute.
+            let may_be_retry = !is_new && item.idempotency_key.is_some();
+            if !may_be_retry {
                 admission.clone()?;
             }
             let (topic, idempotency, data) = unpack(item, permissions, now_ms)?;
@@ -149,6 +142,8 @@ impl WriteApi {
 
         let classified: Vec<_> = batch.into_iter().map(classify).collect();
         let (submitted, late) = join(self.live.submit_all(in_time, wait), join_all(late)).await;
+
+        // Skips the rejected (`Err`) and the expired (`None`), which leaves one for each `in_time`.
         let idempotency_keys = classified.iter().flatten().flatten().copied();
         let conclude = |(idempotency, submitted): (Naming, Result<Submitted, ApiError>)| async move {
             self.conclude(arrived, idempotency, submitted?).await
@@ -159,7 +154,8 @@ impl WriteApi {
         let mut concluded = concluded.await.into_iter();
         let mut late = late.into_iter();
         let result = |class: Result<Option<Naming>, ApiError>| {
-            let result = if class?.is_some() { concluded.next() } else { late.next() };
+            let was_in_time = class?.is_some();
+            let result = if was_in_time { concluded.next() } else { late.next() };
             result.unwrap_or_else(|| Err(ApiError::internal("a payload got no result")))
         };
         classified.into_iter().map(result).collect()
@@ -201,13 +197,15 @@ impl WriteApi {
                 return Ok((StatusCode::ACCEPTED, with_key(PayloadStatus::pending(&id))));
             }
             Progress::Ordered(position) => Some(position),
+            // The backend gave the payload up, and knows no position.
             Progress::Abandoned => None,
         };
 
         let position = match reported.map(|position| position.outcome) {
             Some(Outcome::Executed | Outcome::Crowded) => reported,
-            // Another copy of the payload may have executed. The first outcome counts.
+            // This copy did not execute, but another one may have. That execution is the outcome.
             Some(Outcome::Expired | Outcome::Duplicate { .. } | Outcome::Early) | None => {
+                // If the lookup fails, `not_kept` replaces its error, because that names the key.
                 // The client may not know the key of its payload, and needs it for a retry.
                 let Ok(first) = self.first_execution(id, idempotency).await else {
                     return Err(not_kept(&id, idempotency));
@@ -221,6 +219,7 @@ impl WriteApi {
         match position.outcome {
             Outcome::Expired => Err(expired(&id, &position)),
             Outcome::Early => Err(early(&id, idempotency)),
+            // A payload that was crowded out may be ordered again, so it is not final.
             Outcome::Crowded => Ok((StatusCode::ACCEPTED, status)),
             _ => Ok((StatusCode::OK, status.after(arrived.elapsed()))),
         }
@@ -250,6 +249,8 @@ impl WriteApi {
         let status = self.ledger.status();
         let chain_id: Option<Hash> = status.chain_id.and_then(|id| id.parse().ok());
         let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
+        // A restore from a backup starts a chain with a new id, which every payload id covers. A
+        // payload that was valid only before the restore has its id from the older chain.
         let older_id = self.live.older_id(&payload).await?;
         let id = older_id.unwrap_or_else(|| payload.id(chain_id));
 
@@ -264,7 +265,8 @@ impl WriteApi {
             return Ok(executed(position));
         }
 
-        // The order matters: a payload that executes during this check is found by the lookup.
+        // `is_too_late` says that no later decision can execute the payload. It comes before the
+        // second lookup, which thus finds a payload that executes during the check.
         let is_too_late = self.live.is_too_late(payload).await?;
         let position = match self.ledger.lookup(id, Some(idempotency.valid_until_ms)).await?.found()
         {
@@ -278,7 +280,9 @@ impl WriteApi {
         match position.map(|position| (position.outcome, position)) {
             Some((Outcome::Executed, position)) => Ok(executed(as_duplicate(position))),
             Some((Outcome::Expired, position)) => Err(expired(&id, &position)),
+            // It has not executed, but a decision that was proposed in time may still execute it.
             _ if !is_too_late => Err(undecided(&id, idempotency)),
+            // It was ordered without executing, and now never will execute.
             Some(_) => Err(late),
             None => Err(self.late_and_unknown(&id, idempotency, late, older_id.is_some()).await?),
         }
@@ -296,19 +300,43 @@ impl WriteApi {
     ) -> Result<ApiError, ApiError> {
         let first =
             if before_restore { Some(self.ledger.first()?) } else { self.ledger.pruned()? };
+        // `first` is the oldest record here. If none precedes it, the lookup has missed nothing.
         let Some(first) = first.filter(|first| *first > Sequence(1)) else { return Ok(late) };
 
+        // `since` is the first record here from the time at which the payload became valid.
         let earliest_ms = idempotency.valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
         let since = match self.ledger.first_since(first, earliest_ms).await {
-            // The nodes behind a gateway refuse to say it if older records may be meant.
+            // The nodes behind a gateway return this error if that time may lie before `first`.
             Err(error) if error.is_before_first() => first,
             since => since?,
         };
 
         // More records may have been deleted meanwhile.
         let first = self.ledger.first()?;
-        Ok(if since > first { late } else { maybe_pruned(id, idempotency, first) })
+        let has_whole_validity = since > first;
+        Ok(if has_whole_validity { late } else { maybe_pruned(id, idempotency, first) })
     }
+}
+
+/// Renders a payload's status as JSON. A 202 also gets the `Location` at which the outcome will
+/// appear, after the `prefix` that a reverse proxy has removed.
+fn status_response(
+    code: StatusCode,
+    status: &PayloadStatus,
+    prefix: &str,
+) -> Result<Response, ApiError> {
+    let mut body = Vec::with_capacity(RESPONSE_BYTES);
+    serde_json::to_writer(&mut body, status).map_err(|e| ApiError::internal(e.to_string()))?;
+    let mut response = Response::new(Body::from(body));
+    *response.status_mut() = code;
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    if code == StatusCode::ACCEPTED {
+        let location = HeaderValue::try_from(format!("{prefix}/v1/payloads/{}", status.id));
+        let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
+        headers.insert(header::LOCATION, location);
+    }
+    Ok(response)
 }
 
 /// Lets only a final payload succeed, for a sender such as `curl --fail` that reads just the
@@ -351,7 +379,11 @@ fn charged_payload(
     data: Vec<u8>,
 ) -> Result<Payload, ApiError> {
     if !charge.grow(overhead + data.len()) {
-        return Err(ApiError::full("too many payloads wait for their outcome here", 1_000));
+        let retry_after_ms = 1_000;
+        return Err(ApiError::full(
+            "too many payloads wait for their outcome here",
+            retry_after_ms,
+        ));
     }
     Ok(Payload { key: idempotency.key, valid_until_ms: idempotency.valid_until_ms, topic, data })
 }
@@ -410,6 +442,8 @@ pub(crate) fn submit(api: WriteApi, request: Request) -> impl Future<Output = Re
             api.live.count_rejection();
             error.into_response()
         });
+
+        // This route bypasses the middleware that adds the caching and security headers.
         add_defaults(response.headers_mut());
         response
     }

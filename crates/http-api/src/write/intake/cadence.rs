@@ -3,6 +3,9 @@
 //! A small request of a log shipper normally *lingers*: it waits a little, so that it shares a
 //! *decision* (a round of consensus) with others. That would slow down a shipper that is behind.
 //!
+//! A *round* is a response and the requests that follow it. It is *prompt* if they follow at once,
+//! and a *series* is a run of prompt rounds.
+//!
 //! A connection with a backlog sends again right after each response. One prompt request proves
 //! nothing, because a shipper's timer may have fired while its last request lingered. A request
 //! that does not linger costs a decision, so a connection that only seemed to have a backlog needs
@@ -16,6 +19,8 @@ const PROMPT: Duration = Duration::from_millis(25);
 /// A long series survives a pause up to this length, and loses [`PAUSE_COST`] rounds.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_COST: u32 = 16;
+/// A series is counted up to this length, so four pauses in a row end even the longest.
+const MAX_SERIES: u32 = 4 * PAUSE_COST;
 /// The number of consecutive prompt rounds that ends lingering, at first and at most.
 const MIN_ROUNDS: u32 = 2;
 const MAX_ROUNDS: u32 = 16;
@@ -45,13 +50,15 @@ impl Default for Cadence {
 impl Cadence {
     /// Notes a request, and returns whether it belongs to a backlog.
     pub(super) fn arrived(&mut self, now: Instant, sender: &str) -> bool {
+        // Only a response to the same sender counts. Without one, the gap is endless.
         let last = self.responded.as_ref().filter(|(_, last)| **last == *sender);
         let gap = last.map_or(Duration::MAX, |(at, _)| now - *at);
         let confirmed = self.required + CONFIRMING_ROUNDS;
 
         if gap <= PROMPT {
             let round = u32::from(std::mem::take(&mut self.is_new_round));
-            self.rounds = (self.rounds + round).min(4 * PAUSE_COST);
+            self.rounds = (self.rounds + round).min(MAX_SERIES);
+            // The backlog is real, so earlier false alarms no longer count against the connection.
             if self.rounds >= confirmed {
                 self.required = MIN_ROUNDS;
             }

@@ -52,10 +52,12 @@ pub(super) fn format(
 
     let content_type = text(headers, header::CONTENT_TYPE);
     let format = Format::of(&content_type, is_otlp);
-    let ce_headers = || {
-        headers.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix("ce-")?, value)))
-    };
-    if is_otlp || ce_headers().next().is_none() || format == Some(Format::CloudEvents) {
+
+    // OTLP has no CloudEvents, and the content type of CloudEvents means *structured mode*, in
+    // which the attributes are in the body. Both ignore `ce-*` headers.
+    let has_ce_headers = ce_headers(headers).next().is_some();
+    let is_binary_mode = has_ce_headers && !is_otlp && format != Some(Format::CloudEvents);
+    if !is_binary_mode {
         let fix = if is_otlp {
             "send OTLP logs as application/x-protobuf or application/json"
         } else {
@@ -66,12 +68,25 @@ pub(super) fn format(
         return Ok((format, BTreeMap::new()));
     }
 
-    // The request is a CloudEvent in binary mode.
+    binary_cloud_event(headers, content_type)
+}
+
+/// Returns the `ce-*` headers, each under its name without that prefix.
+fn ce_headers(headers: &HeaderMap) -> impl Iterator<Item = (&str, &HeaderValue)> {
+    headers.iter().filter_map(|(name, value)| Some((name.as_str().strip_prefix("ce-")?, value)))
+}
+
+/// Validates a CloudEvent in binary mode, and returns its format and its attributes. The whole body
+/// is one event, of any content type.
+fn binary_cloud_event(
+    headers: &HeaderMap,
+    content_type: String,
+) -> Result<(Format, BTreeMap<String, String>), ApiError> {
     let bad = |detail: String, fix: &str| {
         Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field("ce-*").fix(fix))
     };
     let mut attributes = BTreeMap::new();
-    for (name, value) in ce_headers() {
+    for (name, value) in ce_headers(headers) {
         let Some(value) = attribute(value.as_bytes()) else {
             return bad(format!("ce-{} is not UTF-8", abridged(name)), "percent-encode UTF-8");
         };
@@ -91,8 +106,9 @@ pub(super) fn format(
         return bad(detail, "send the CloudEvent in structured mode");
     }
 
-    let content_type = Some(content_type).filter(|content_type| !content_type.is_empty());
-    Ok((Format::Whole(content_type.unwrap_or_else(|| cretoai_client::OCTETS.into())), attributes))
+    let content_type =
+        if content_type.is_empty() { cretoai_client::OCTETS.into() } else { content_type };
+    Ok((Format::Whole(content_type), attributes))
 }
 
 /// Decodes the value of a `ce-*` header: unquotes it, then percent-decodes it.

@@ -114,12 +114,15 @@ pub(super) async fn parse(
     let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
 
     let linger = api.live.linger(&head.topic);
+    // The connection's `Cadence` tells whether this request follows the last response as promptly
+    // as in a backlog. That matters only for a topic that lingers.
     let arrived = |cadence: &mut Cadence| cadence.arrived(Instant::now(), &shipper.sender);
     let is_backlog = !linger.is_zero() && with_connection_state(arrived) == Some(true);
 
     let mut received = api.capacity().charge_for_body(caller, content_length(&parts.headers));
     let body = receive_body(api, shipper, &parts.headers, body, &mut received).await?;
-    // This comes after the upload, because an unread body would close the connection.
+    // An overloaded backend rejects the request here, before it is decoded. That comes after the
+    // upload, because an unread body would close the connection.
     api.live.admit_entries()?;
 
     let is_small = head.encoding == Encoding::Identity && body.len() <= INLINE_BYTES;
@@ -128,6 +131,7 @@ pub(super) async fn parse(
     let Events { content_type, mut events, opaque, footprint, .. } = decoded.events;
     head.check_event_count(events.len())?;
     if let Some(RequestCounter(count)) = parts.extensions.get::<RequestCounter>() {
+        // Each event counts as a request, and the first was counted with the request itself.
         count(events.len().saturating_sub(1));
     }
 
@@ -135,7 +139,8 @@ pub(super) async fn parse(
         events.iter_mut().for_each(|event| event.subject = None);
     }
 
-    // The fingerprint is how the server recognizes a retry of this request.
+    // The fingerprint is how the server recognizes a retry of this request. It covers the topic's
+    // rule, because another rule would split the same body into other entries.
     let sender = shipper.sender.to_string();
     let content_type_header = headers::text(&parts.headers, header::CONTENT_TYPE);
     let declared = (content_type_header, &head.attributes, idempotency_keys(&parts.headers));
@@ -181,6 +186,7 @@ struct Head {
 }
 
 impl Head {
+    /// Validates all that can be checked before the body is read.
     fn read(api: &WriteApi, shipper: &Shipper, parts: &Parts) -> Result<Self, ApiError> {
         let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<TopicGrant>())?;
         check_reserved(parts.extensions.get(), topic.as_ref())?;
@@ -198,12 +204,15 @@ impl Head {
         let (format, mut attributes) = headers::format(&parts.headers, shipper.protocol)?;
         attributes.extend(shipper.protocol.attributes(&parts.uri));
 
+        // The attribute `subject` is the header `ce-subject` of a CloudEvent. It is that event's
+        // own subject, so it precedes `?subject=`, and `overrideSubject` must not contradict it.
         let subject = attributes
             .get("subject")
             .or(query.subject.as_ref())
             .filter(|subject| !subject.is_empty());
         let overrides = query.override_subject == Some(true);
-        if overrides && (subject.is_none() || subject != query.subject.as_ref()) {
+        let is_from_query = subject.is_some() && subject == query.subject.as_ref();
+        if overrides && !is_from_query {
             let detail = "overrideSubject needs a non-empty subject, and no different ce-subject";
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
                 .field("overrideSubject")
@@ -244,12 +253,13 @@ impl Head {
         rule: TopicRule,
         rules: Rules,
     ) -> impl FnOnce() -> Result<Decoded, Rejection> + Send + use<> {
-        // A nested batch is not split further in two cases. The sender of an idempotent request
-        // relies on the positions of its events. The owner of a topic that stores only salted
-        // digests relies on the bytes that were hashed.
-        let cuts_batches = self.delivery != Some(Delivery::ExactlyOnce)
-            && !self.lists_absent
-            && rule.salt.is_none();
+        // An event may itself hold a batch in a known format, which is normally split too. It is
+        // not if the sender relies on the positions of its events, for an idempotent retry or for
+        // `listAbsent`. Nor is it for a topic that stores only salted digests, whose owner relies
+        // on the bytes that were hashed.
+        let relies_on_positions = self.delivery == Some(Delivery::ExactlyOnce) || self.lists_absent;
+        let stores_digests = rule.salt.is_some();
+        let cuts_batches = !relies_on_positions && !stores_digests;
         let max_events = self.max_events();
         let encoding = self.encoding;
         let format = self.format.clone();
@@ -265,6 +275,7 @@ impl Head {
 
             let charset = charset.as_deref();
             let mut events = if cuts_batches {
+                // The topic's profiles, which describe event formats, say where such batches are.
                 let mapping = Mapping { rules: &[], profiles: &rules.profiles };
                 mapping.with_known_batches(topic.as_str(), &attributes, |known| {
                     split_batches(&format, body, charset, &rule, (known, max_events))
@@ -303,14 +314,16 @@ impl Head {
 
     /// Chooses how the payloads get their keys. Only an exactly-once request uses the caller's key.
     fn keys(&self, shipper: &Shipper) -> Keys {
-        let idempotency = self.idempotency.filter(|_| self.delivery == Some(Delivery::ExactlyOnce));
-        match idempotency.map(|idempotency| idempotency.key) {
-            Some(key) if shipper.is_batch || key.starts_with(&BATCH_KEY_PREFIX) => {
-                Keys::Derived(key)
-            }
-            Some(key) => Keys::Shared(key),
-            None => Keys::Random,
-        }
+        let is_exactly_once = self.delivery == Some(Delivery::ExactlyOnce);
+        let key = match self.idempotency {
+            Some(idempotency) if is_exactly_once => idempotency.key,
+            _ => return Keys::Random,
+        };
+
+        // A sender asks for a separate key for each payload by the route `/batch`, or by the prefix
+        // of its key, which has that effect on every route.
+        let wants_separate_keys = shipper.is_batch || key.starts_with(&BATCH_KEY_PREFIX);
+        if wants_separate_keys { Keys::Derived(key) } else { Keys::Shared(key) }
     }
 }
 
@@ -322,7 +335,7 @@ async fn receive_body(
     body: Body,
     received: &mut Charge,
 ) -> Result<Bytes, ApiError> {
-    let upload = UploadGuard(api.intake_metrics(), shipper);
+    let upload = UploadGuard { metrics: api.intake_metrics(), shipper };
     let body = read_body(&INTAKE, headers, body, received).await;
     upload.end();
 
@@ -334,21 +347,25 @@ async fn receive_body(
 }
 
 /// Reports an upload whose handler is cancelled, as it is when the client resets the stream.
-struct UploadGuard<'a>(Option<&'a IntakeMetrics>, &'a Shipper);
+struct UploadGuard<'a> {
+    /// `None` if there is nothing to report: the upload has ended, or the server has no metrics.
+    metrics: Option<&'a IntakeMetrics>,
+    shipper: &'a Shipper,
+}
 
 impl UploadGuard<'_> {
     /// Disarms the guard, because the upload has ended by itself.
     fn end(mut self) {
-        self.0 = None;
+        self.metrics = None;
     }
 }
 
 impl Drop for UploadGuard<'_> {
     fn drop(&mut self) {
-        if let Some(metrics) = self.0 {
+        if let Some(metrics) = self.metrics {
             let detail = "the client aborted the upload; nothing was stored";
             metrics.record_rejection(
-                self.1,
+                self.shipper,
                 &ApiError::new(StatusCode::BAD_REQUEST, "truncated", detail),
             );
         }

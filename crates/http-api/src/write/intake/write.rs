@@ -5,10 +5,12 @@
 //! *write*) for a retry, which is recognized by its *fingerprint*, a hash of the request. A request
 //! with an idempotency key and an expiry time needs none of that: its retry submits the same ids.
 //!
-//! An *entry* is an event in an *envelope* of metadata, and a large event is stored in *parts*. An
-//! event is *final* once it is stored for good. A small request may *linger*, that is, wait to
-//! share a *decision* (a round of consensus) with others. When a client half-closes its connection,
-//! the server *probes* it to learn whether it has left.
+//! When a client half-closes its connection, the server *probes* it to learn whether it has *left*,
+//! that is, can no longer get a response. Only a client that has left after a real wait has timed
+//! out, and is expected to retry.
+//!
+//! An *entry* is an event as it is stored, and it is *final* once it is stored for good. A small
+//! request may *linger*, that is, wait to share a *decision* (a round of consensus) with others.
 
 use super::{cadence::Cadence, event_age::may_be_behind, parse::ParsedRequest};
 use crate::{
@@ -40,9 +42,9 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// The approximate size of an envelope without its event.
+/// The approximate size of an envelope, the metadata that an entry has around its event.
 const ENVELOPE_BYTES: usize = 320;
-/// An event that is stored in parts has at most one part for this many bytes, and one more.
+/// A large event is stored in parts. It has at most one part for this many bytes, and one more.
 const BYTES_PER_PART: usize = 64 << 10;
 /// How long a request still waits to be admitted after its client has left. Some clients never wait
 /// for a response, and a brief wait must not lose their events.
@@ -57,6 +59,9 @@ const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A request of this many events or bytes is worth a decision of its own, and does not linger.
 const LARGE_EVENTS: usize = 128;
 const LARGE_BYTES: usize = 64 << 10;
+/// A window (a group of entries that are submitted together) exists up to three times: as payloads,
+/// and twice on its way to the ledger.
+const WINDOW_COPIES: usize = 3;
 
 /// Writes the events of a request, and returns its response once all of them are final.
 pub(super) async fn write_events(
@@ -82,7 +87,7 @@ pub(super) async fn write_events(
         entries.linger = Duration::ZERO;
     }
 
-    // A sender requests the server's properties with an empty request.
+    // A sender requests the server's properties with `listAbsent` and no events, and without `ids`.
     let describes_server = entries.lists_absent && entries.events.is_empty() && !lists_ids;
     let described_topic = describes_server.then(|| entries.topic.clone());
 
@@ -113,6 +118,8 @@ pub(super) async fn write_events(
     };
     let mut response = write.run(entries, respond).await?;
 
+    // The connection's `Cadence` measures how soon the next request follows this response. That
+    // shows a backlog, which matters only for a topic that lingers.
     if topic_lingers {
         let record = |cadence: &mut Cadence| cadence.responded(Instant::now(), &shipper.sender);
         with_connection_state(record);
@@ -169,8 +176,8 @@ struct Write<'a> {
     caller: Caller,
     /// The hash of everything that decides the request's entries.
     fingerprint: Hash,
-    /// Whether the server has to recognize a retry, because the request is not idempotent by
-    /// itself.
+    /// Whether the server has to recognize a retry, because the request lacks the idempotency key
+    /// or the expiry time that would make it idempotent.
     is_remembered: bool,
     /// The number of events.
     events: usize,
@@ -226,13 +233,17 @@ impl RememberOnDrop<'_> {
         }
 
         let Write { api, fingerprint, events, footprint, .. } = *self.write;
+        // While `probing` exists, an equal request waits, so that it does not miss the write.
         let probing = api.capacity().retries.probe(fingerprint);
         departure.left().await;
         let (stop, stopped) = oneshot::channel();
-        self.remember((events + 2 * footprint / BYTES_PER_PART) * SLOT_BYTES, Some(stop));
+        // The running request holds the lock of its state, so the size is an upper bound.
+        let max_parts = 2 * footprint / BYTES_PER_PART;
+        self.remember((events + max_parts) * SLOT_BYTES, Some(stop));
         drop(probing);
 
-        // The sender is dropped if the write is forgotten, and this request then carries on.
+        // A retry sends on `stop`. If the table forgets the write instead, it drops `stop`, and
+        // this request must carry on.
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -241,7 +252,13 @@ impl RememberOnDrop<'_> {
 
 impl Drop for RememberOnDrop<'_> {
     fn drop(&mut self) {
-        self.is_armed &= self.has_result || Instant::now() >= self.earliest_timeout;
+        // A client that resets its request this early has not timed out, and will not retry.
+        let was_reset_early = !self.has_result && Instant::now() < self.earliest_timeout;
+        if was_reset_early {
+            self.is_armed = false;
+        }
+
+        // A write that has submitted nothing has no progress for a retry to continue.
         let state = self.state.try_lock().ok().filter(|state| !state.is_empty());
         if let Some(bytes) = state.map(|state| state.bytes()) {
             self.remember(bytes, None);
@@ -276,7 +293,9 @@ impl Write<'_> {
         let response = respond(ids?)?;
 
         // A client that is still there gets the 200, and will not retry.
-        guard.is_armed &= departure.has_left();
+        if !departure.has_left() {
+            guard.is_armed = false;
+        }
         Ok(response)
     }
 
@@ -298,38 +317,35 @@ impl Write<'_> {
             entries.idempotency.is_some_and(|idempotency| idempotency.valid_until_ms <= now_ms);
         let missing = if is_expired { 0 } else { self.events - state.entries().count() };
 
-        // A client that has left may retry at another gateway, which would then store a copy.
+        // The wait for admission ends soon after the client has left. It may retry at another
+        // gateway, and its events would be stored twice if this request went on.
+        let is_resumed = !state.is_empty();
         let abandoned = async {
             departure.left().await;
             sleep(ABANDONED_WAIT).await;
         };
         let permit = tokio::select! {
             biased;
-            permit = self.admit(missing, !state.is_empty(), deadline) => permit?,
+            permit = self.admit(missing, is_resumed, deadline) => permit?,
             () = abandoned => return Err(not_final()),
         };
 
-        // An equal request may be about to offer its write, so this one waits for that probe.
-        let until = Instant::now() + PROBE_WAIT;
-        while self.is_remembered
-            && api.capacity().retries.is_probing(self.fingerprint)
-            && !departure.is_probed()
-            && Instant::now() < until
-        {
-            sleep(PROBE_POLL_INTERVAL).await;
-        }
+        self.wait_for_probe_of_equal_request(departure).await;
 
-        // The first attempt may have failed only now, if a proxy gave up on it and left it running.
+        // Looks again, because the first attempt may have left its write only now: its probe has
+        // ended, or a proxy gave up on it and left it running until it failed.
         self.take_over(shared, state, deadline).await?;
 
+        // With `listAbsent`, the entries of an expired request come back unsubmitted.
+        // `check_expired` fails with the list of those that no earlier attempt has stored.
         let expired = store(api, &*permit, state, entries).await?;
         if !expired.is_empty() {
             api.check_expired(expired).await?;
         }
 
-        if !std::mem::replace(&mut state.is_counted, true)
-            && let Some(metrics) = api.intake_metrics()
-        {
+        // An earlier attempt may have stored and counted all events, and only lost its response.
+        let was_counted = std::mem::replace(&mut state.is_counted, true);
+        if !was_counted && let Some(metrics) = api.intake_metrics() {
             metrics.stored(
                 self.shipper,
                 self.events as u64,
@@ -340,7 +356,26 @@ impl Write<'_> {
         Ok(state.entries().collect())
     }
 
+    /// Waits up to [`PROBE_WAIT`] while the client of an equal request is being probed. That
+    /// request may be the first attempt of this one, and about to offer its write.
+    ///
+    /// An idempotent request takes over no write, so it does not wait. Neither does a request whose
+    /// own client is being probed, because the probe in the table may then be its own.
+    async fn wait_for_probe_of_equal_request(&self, departure: &Departure) {
+        let until = Instant::now() + PROBE_WAIT;
+        while self.is_remembered
+            && self.api.capacity().retries.is_probing(self.fingerprint)
+            && !departure.is_probed()
+            && Instant::now() < until
+        {
+            sleep(PROBE_POLL_INTERVAL).await;
+        }
+    }
+
     /// Continues the write of an equal request whose client got no 200, once its outcome is known.
+    ///
+    /// `state` is the locked content of `shared`. It is replaced only while it is empty, so no
+    /// progress is lost. If the earlier write turns out to have stored nothing, the next is tried.
     async fn take_over(
         &self,
         shared: &SharedWrite,
@@ -360,11 +395,13 @@ impl Write<'_> {
                 continue;
             }
 
-            // An error means that the earlier request has ended already.
+            // Stops the earlier request, which releases its lock. `send` fails if it has ended.
             earlier.stop.into_iter().for_each(|stop| stop.send(()).unwrap_or_default());
             *state = std::mem::take(&mut *earlier.write.lock().await);
             metrics.iter().for_each(|metrics| metrics.recognized_retry());
 
+            // Entries that the earlier request has submitted may still be stored, so sending them
+            // again before their outcome is known could store copies.
             while let Some(submission) = state.unsettled() {
                 timeout_at(deadline, submission.settled()).await.map_err(|_| not_final())?;
             }
@@ -393,16 +430,17 @@ impl Write<'_> {
             timeout: deadline.saturating_duration_since(Instant::now()),
         };
 
+        // A backend with a queue returns a permit, and bounds the memory of its windows itself. A
+        // request that submits nothing needs no place in that queue.
         if entries > 0
             && let Some(permit) = api.live.admit_request(demand).await?
         {
             return Ok(permit);
         }
 
-        // A window exists up to three times: as payloads, and twice on its way to the ledger. A
-        // backend with a queue bounds that memory itself.
+        // Otherwise the request submits directly, and is charged here for its largest window.
         let window = WINDOW_BYTES.min(footprint + self.events * ENVELOPE_BYTES);
-        let charge = Arc::new(api.capacity().charge(self.caller, 3 * window)?);
+        let charge = Arc::new(api.capacity().charge(self.caller, WINDOW_COPIES * window)?);
         let ledger = Arc::clone(&api.ledger);
         let live = Arc::clone(&api.live);
         Ok(Box::new(DirectPermit { ledger, live, charge, is_remembered }))

@@ -34,6 +34,8 @@ use std::time::Duration;
 use utoipa::IntoParams;
 
 const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+/// A longer `X-Forwarded-Prefix` is ignored.
+const MAX_PREFIX_BYTES: usize = 256;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -55,7 +57,8 @@ pub(super) struct Head {
     pub(super) wait: Duration,
     /// The path prefix that a reverse proxy removed, for the `Location` of a 202.
     pub(super) prefix: String,
-    /// The topic, key and validity of a binary body. A JSON body has its own.
+    /// The topic, key and validity of a binary body. `None` means that the body is JSON, which has
+    /// its own.
     pub(super) form: Option<(Option<Topic>, Naming)>,
     /// Whether a header names the key.
     pub(super) has_key: bool,
@@ -88,7 +91,9 @@ impl Head {
 
         let permissions = WritePermissions::of(&parts, api);
         let form = if is_json {
-            if let Some(field) = topic.map(|_| "topic").or_else(|| idempotency_header(headers)) {
+            let misplaced =
+                if topic.is_some() { Some("topic") } else { idempotency_header(headers) };
+            if let Some(field) = misplaced {
                 return Err(bad_payload(field, format!("{field} must be inside the JSON body")));
             }
             None
@@ -141,7 +146,7 @@ fn forwarded_prefix(headers: &HeaderMap) -> String {
         prefix.starts_with('/') && !prefix.starts_with("//") && prefix.bytes().all(is_plain)
     };
     let prefix = headers.get(FORWARDED_PREFIX).and_then(|value| value.to_str().ok());
-    let prefix = prefix.filter(|prefix| prefix.len() <= 256).filter(is_path);
+    let prefix = prefix.filter(|prefix| prefix.len() <= MAX_PREFIX_BYTES).filter(is_path);
     prefix.unwrap_or_default().trim_end_matches('/').to_owned()
 }
 
