@@ -136,15 +136,17 @@ impl Health {
         self.change(|state| state.watch_error = Some((Instant::now(), error)));
     }
 
-    /// Evaluates the liveness probe. A standby and a leader without clusters always pass it.
+    /// Evaluates the liveness probe. A process that does not lead always passes it, and so does a
+    /// leader without clusters.
     ///
     /// # Errors
     /// If the leader has finished no reconcile for [`LONGEST_SILENCE`].
     pub fn healthy(&self, now: Instant) -> Result<(), HealthError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(leads_since) = state.leads_since.filter(|_| state.clusters > 0) else {
+        let Some(leads_since) = state.leads_since else { return Ok(()) };
+        if state.clusters == 0 {
             return Ok(());
-        };
+        }
 
         let last = state.last_reconcile.map_or(leads_since, |ended| ended.max(leads_since));
         let silence = now.saturating_duration_since(last);

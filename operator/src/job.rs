@@ -99,7 +99,7 @@ impl ObservedJob {
     /// or has succeeded is kept.
     pub(crate) fn is_outdated(&self, revision: &str) -> bool {
         let has_succeeded =
-            matches!(self.run, Run::Succeeded(_)) || last_message(&self.pods, true).is_some();
+            matches!(self.run, Run::Succeeded(_)) || last_success_message(&self.pods).is_some();
         self.annotation(REVISION).is_none_or(|own| own != revision)
             && !self.is_running()
             && !has_succeeded
@@ -108,18 +108,21 @@ impl ObservedJob {
     /// Returns the patch that records the result and suspends the Job, if only sidecars keep it
     /// active.
     pub(crate) fn stop_sidecars(&self) -> Option<Value> {
-        let is_due = self.run != Run::Active
-            && self.annotation(RESULT).is_none()
-            && outcome(&self.job, &self.pods).is_none();
+        let has_work_ended = self.run != Run::Active;
+        let is_suspended = self.annotation(RESULT).is_some();
+        let has_job_ended = outcome(&self.job, &self.pods).is_some();
+        if !has_work_ended || is_suspended || has_job_ended {
+            return None;
+        }
 
         let result = json!([self.run, self.finished_at.map(Time)]).to_string();
         let metadata = json!({ "uid": self.job.uid(), "annotations": { RESULT: result } });
-        is_due.then(|| json!({ "metadata": metadata, "spec": { "suspend": true } }))
+        Some(json!({ "metadata": metadata, "spec": { "suspend": true } }))
     }
 
     /// Returns the message of a failed pod, unless another pod is running in its stead.
     pub(crate) fn last_failure(&self) -> Option<String> {
-        last_message(&self.pods, false).filter(|_| !self.is_running())
+        if self.is_running() { None } else { last_failure_message(&self.pods) }
     }
 
     /// Returns why the working container was last restarted.
@@ -149,19 +152,28 @@ fn message(exit: &ContainerStateTerminated) -> String {
     exit.message.clone().or_else(|| exit.reason.clone()).unwrap_or_default()
 }
 
-/// Returns the termination message of the last pod whose work succeeded, or failed.
-fn last_message(pods: &[Pod], succeeded: bool) -> Option<String> {
-    pods.iter().filter_map(exit).rfind(|exit| (exit.exit_code == 0) == succeeded).map(message)
+/// Returns the termination message of the last pod whose work succeeded.
+fn last_success_message(pods: &[Pod]) -> Option<String> {
+    pods.iter().filter_map(exit).rfind(|exit| exit.exit_code == 0).map(message)
+}
+
+/// Returns the termination message of the last pod whose work failed.
+fn last_failure_message(pods: &[Pod]) -> Option<String> {
+    pods.iter().filter_map(exit).rfind(|exit| exit.exit_code != 0).map(message)
 }
 
 /// Returns how and when the work of a pod ended, if another container outlives it.
 fn outcome_beside_sidecar(pod: &Pod) -> Option<(Run, Option<Timestamp>)> {
     let exit = exit(pod)?;
-    containers(pod)
+    let has_live_sidecar = containers(pod)
         .flat_map(|container| &container.state)
-        .find(|state| state.terminated.is_none())?;
+        .any(|state| state.terminated.is_none());
+    if !has_live_sidecar {
+        return None;
+    }
 
-    // An evicted pod is replaced, and the container of the CronJob is restarted.
+    // A failure is not final if Kubernetes tries again: it replaces an evicted pod, and restarts
+    // the container of the CronJob.
     let is_retried =
         pod.metadata.deletion_timestamp.is_some() || worker(pod)?.name == REQUEST_CONTAINER;
     let run = match exit.exit_code {
@@ -177,9 +189,9 @@ fn outcome(job: &Job, pods: &[Pod]) -> Option<(Run, Option<Timestamp>)> {
     let conditions = job.status.as_ref()?.conditions.iter().flatten();
     conditions.filter(|condition| condition.status == "True").find_map(|condition| {
         let run = match condition.type_.as_str() {
-            "Complete" => Run::Succeeded(last_message(pods, true).unwrap_or_default()),
+            "Complete" => Run::Succeeded(last_success_message(pods).unwrap_or_default()),
             "Failed" => {
-                let reason = last_message(pods, false).or_else(|| condition.message.clone());
+                let reason = last_failure_message(pods).or_else(|| condition.message.clone());
                 Run::Failed(reason.unwrap_or_else(|| "its pod said nothing".into()))
             }
             _ => return None,

@@ -1,5 +1,8 @@
 //! Compares Kubernetes quantities by value, because the API server rewrites `1024Mi` as `1Gi`.
 
+/// The most characters that the number before the suffix may have.
+const MAX_NUMBER_LENGTH: usize = 24;
+
 /// Parses a quantity into thousandths, rounding up as Kubernetes does.
 ///
 /// Returns `None` if `text` is malformed, negative or too large.
@@ -9,14 +12,16 @@ pub fn thousandths(text: &str) -> Option<u128> {
     let digits = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, suffix) = text.split_at(digits);
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || number.len() > 24 {
+    let has_no_digit = whole.is_empty() && fraction.is_empty();
+    let has_second_point = fraction.contains('.');
+    if has_no_digit || has_second_point || number.len() > MAX_NUMBER_LENGTH {
         return None;
     }
 
     let decimal = |exponent: u32| 10_u128.checked_pow(exponent);
     let binary =
         |exponent: u32| 1024_u128.checked_pow(exponent).and_then(|unit| unit.checked_mul(1000));
-    // In thousandths, so that milli is a whole number.
+    // The value of the suffix in thousandths: `m` is 10^0, and no suffix is 10^3.
     let unit = match suffix {
         "m" => decimal(0),
         "" => decimal(3),
@@ -41,6 +46,7 @@ pub fn thousandths(text: &str) -> Option<u128> {
         }
     }?;
 
+    // Stay in integers: 1.5 is read as 15, and the product is divided by 10.
     let number: u128 = format!("{whole}{fraction}").parse().ok()?;
     let scale = decimal(u32::try_from(fraction.len()).ok()?)?;
     number.checked_mul(unit).map(|value| value.div_ceil(scale))

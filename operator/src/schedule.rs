@@ -49,7 +49,11 @@ pub fn next(text: &str, after: Timestamp) -> Option<Timestamp> {
 /// Validates the schedule `text` of the spec's `field`. Returns the error message, with the fix.
 #[must_use]
 pub fn fault(field: &str, text: &str) -> Option<String> {
-    let error = cron(text).err().filter(|_| interval(text).is_none())?;
+    if interval(text).is_some() {
+        return None;
+    }
+
+    let error = cron(text).err()?;
     Some(if never_fires(text) {
         format!("{field} {text:?} never fires; correct or remove it")
     } else {
@@ -67,7 +71,7 @@ pub fn fault(field: &str, text: &str) -> Option<String> {
 pub fn for_cron_job(text: &str) -> String {
     let trimmed = text.trim();
     if trimmed.starts_with('@') {
-        let days = interval(text).filter(|_| trimmed.ends_with('d'));
+        let days = if trimmed.ends_with('d') { interval(text) } else { None };
         let hours = days.map(|days| format!("@every {}h", days.as_hours()));
         return hours.unwrap_or_else(|| trimmed.split_whitespace().collect::<Vec<_>>().join(" "));
     }
@@ -95,7 +99,9 @@ fn up_to_sunday(item: &str) -> Option<String> {
     let step = step.parse().ok().filter(|step| *step > 0)?;
 
     let days = (first..=7).step_by(step).map(|day| (day % 7).to_string());
-    let ends_on_sunday = first <= 7 && (last == 7 || last == 0 && first > 0);
+    // Sunday is both 0 and 7. A range such as `sat-sun` wraps around to 0, but 0 alone is valid.
+    let wraps_to_sunday = last == 0 && first > 0;
+    let ends_on_sunday = first <= 7 && (last == 7 || wraps_to_sunday);
     ends_on_sunday.then(|| days.collect::<Vec<_>>().join(","))
 }
 

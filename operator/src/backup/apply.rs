@@ -2,6 +2,7 @@
 //!
 //! An upload Job holds no key of the cluster. It gets a key of its own, and the operator uses the
 //! control key, with which it authenticates to the nodes, to open one node's archive for that key.
+//! The archive is the node's records, as the Job reads them.
 
 use super::{
     observe,
@@ -67,7 +68,8 @@ pub(super) async fn delete_backups(
 /// Creates a Job, and fails if its name is already in use.
 async fn create_job(client: &Client, job: &Job) -> Result<(), StepError> {
     let message = format!("Job {} exists but is not of this backup; delete it", job.name_any());
-    create(client, job).await?.then_some(()).ok_or(StepError::Unavailable(message))
+    let is_created = create(client, job).await?;
+    if is_created { Ok(()) } else { Err(StepError::Unavailable(message)) }
 }
 
 /// Opens the archive of a node, and creates the Job that reads it. Returns the name of that node.
@@ -91,13 +93,17 @@ pub(super) async fn upload(
     let opened = open_archive(context, sources, &control, &seed).await;
     let (source, archive, opened_at) = opened.map_err(StepError::Unavailable)?;
 
-    // The validators can confirm the end of the archive only once it is open.
+    // Record what the validators say about the archive's end, which is known only once the archive
+    // is open. The result of the upload is later compared with this witness, to recognize a fork.
     let end = archive.progress().await.ok().map(|progress| progress.end);
     let (observation, nodes) = observe::chain(context, cluster).await?;
     let nodes = Vec::from_iter(nodes.iter().map(|(_, status)| status));
-    let sizes = (observation.view.quorum().w, observation.view.pods.len());
-    let mut witness = Witness::new(&nodes, sizes, observation.view.epoch.as_deref(), end);
+    let weak_quorum = observation.view.quorum().w;
+    let owned = observation.view.pods.len();
+    let epoch = observation.view.epoch.as_deref();
+    let mut witness = Witness::new(&nodes, (weak_quorum, owned), epoch, end);
     if !has_quorum {
+        // Each remaining node may have other final records, so note how far each has come.
         witness.survivors = nodes.iter().map(|node| (node.name.clone(), node.sequence)).collect();
     }
 

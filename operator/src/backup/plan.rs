@@ -78,7 +78,7 @@ pub(super) struct UploadPlan {
 pub(super) struct Attempts {
     pub(super) uploads: Vec<Upload>,
     pub(super) next: Next,
-    /// The validators' evidence for the newest upload.
+    /// What the validators reported when the newest upload began, by which a fork is recognized.
     witness: Witness,
     /// The destination of the newest upload.
     pub(super) destination: Destination,
@@ -106,6 +106,7 @@ pub(super) struct Plan {
 
 /// Returns the halt for a temporary problem. Only a backup that has not started times out.
 fn temporary_halt(backup: &CretoBackup, reason: String) -> Halt {
+    // The phase is empty until the first status is written.
     if ["", PENDING].contains(&phase(backup)) {
         Halt::Waiting(reason)
     } else {
@@ -171,31 +172,19 @@ pub(super) fn validate(
 pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Plan {
     let mut plan = Plan::default();
 
-    // One backup runs at a time, so that none prunes an object that another one counts on.
-    let queue_position = |backup: &CretoBackup| (created_at(backup), backup.name_any());
-    let first =
-        snapshot.backups.iter().filter(|backup| is_unfinished(backup)).map(queue_position).min();
-    if let Some((_, other)) = first.filter(|first| *first < queue_position(backup)) {
+    if let Some(other) = backup_ahead(backup, snapshot) {
         plan.halt = Some(Halt::Queued(format!("backup {other} of this cluster comes first")));
         return plan;
     }
-
-    // The timeout restarts only when a backup is verified or one of our Jobs ends. Otherwise
-    // backups that are requested too often would pile up.
-    let verified = snapshot
-        .backups
-        .iter()
-        .filter_map(|backup| Some(backup.status.as_ref()?.verified_at.as_ref()?.0));
-    plan.waiting_since =
-        verified.chain(snapshot.jobs.values().filter_map(|job| job.finished_at)).max();
+    plan.waiting_since = last_progress(snapshot);
     plan.chain_id = Some(builder.chain_id.into());
 
-    // A deleted CretoBackup of the same name may have left Jobs behind.
-    let delete = |job: &ObservedJob| Step::DeleteJob(Box::new(job.job.clone()));
-    let mut owners = snapshot.jobs.values().flat_map(|job| job.job.owner_references());
-    let has_predecessor =
-        owners.any(|owner| owner.kind == CretoBackup::kind(&()) && owner.uid != builder.owner.uid);
-    plan.step = obsolete_job(builder, snapshot).filter(|_| !has_predecessor).map(delete);
+    // Old Jobs hold the names that this backup needs, so it waits until they are gone. Those of a
+    // deleted CretoBackup are left to the garbage collector, and obsolete ones are deleted here.
+    let has_predecessor = has_jobs_of_predecessor(builder, snapshot);
+    if !has_predecessor {
+        plan.step = obsolete_job(builder, snapshot).map(delete_step);
+    }
     if has_predecessor || plan.step.is_some() {
         plan.halt =
             Some(temporary_halt(backup, "earlier Jobs of this name are not gone yet".into()));
@@ -224,23 +213,62 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
         }
         Next::Fail(reason) => plan.halt = Some(Halt::Failed(reason.clone())),
         Next::Uploads { .. } | Next::Verifies { .. } => {
-            let active = snapshot.jobs.values().find(|job| job.run == Run::Active);
-            if let Some(job @ ObservedJob { blocker: Some(blocker), .. }) = active {
-                // Jobs have no deadline, and later backups wait for this one.
-                let mut since = backup.status.iter().flat_map(|status| &status.blocked_since);
-                let has_timed_out =
-                    since.any(|since| snapshot.now.duration_since(since.0) > MAX_WAIT);
-                plan.halt = Some(if has_timed_out {
-                    plan.step = Some(delete(job));
-                    Halt::Failed(format!("blocked for {} hours: {blocker}", MAX_WAIT.as_hours()))
-                } else {
-                    plan.rejection = blocker.rejection();
-                    Halt::Blocked(blocker.message.clone())
-                });
-            }
+            halt_if_blocked(&mut plan, backup, snapshot);
         }
     }
     Plan { attempts: Some(attempts), ..plan }
+}
+
+/// Returns the name of the oldest unfinished backup, if `backup` has to wait for it.
+///
+/// One backup runs at a time, so that none prunes an object that another one counts on.
+fn backup_ahead(backup: &CretoBackup, snapshot: &Snapshot) -> Option<String> {
+    let queue_position = |backup: &CretoBackup| (created_at(backup), backup.name_any());
+    let unfinished = snapshot.backups.iter().filter(|backup| is_unfinished(backup));
+    let first = unfinished.map(queue_position).min()?;
+    if first < queue_position(backup) { Some(first.1) } else { None }
+}
+
+/// Returns when a backup of the cluster was last verified, or a Job of this backup last ended.
+///
+/// Only these events restart [`MAX_WAIT`]. Otherwise backups that are requested too often would
+/// pile up.
+fn last_progress(snapshot: &Snapshot) -> Option<Timestamp> {
+    let verified = snapshot
+        .backups
+        .iter()
+        .filter_map(|backup| Some(backup.status.as_ref()?.verified_at.as_ref()?.0));
+    verified.chain(snapshot.jobs.values().filter_map(|job| job.finished_at)).max()
+}
+
+/// Returns true if a deleted CretoBackup of the same name has left Jobs behind.
+fn has_jobs_of_predecessor(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> bool {
+    let mut owners = snapshot.jobs.values().flat_map(|job| job.job.owner_references());
+    owners.any(|owner| owner.kind == CretoBackup::kind(&()) && owner.uid != builder.owner.uid)
+}
+
+fn delete_step(job: &ObservedJob) -> Step {
+    Step::DeleteJob(Box::new(job.job.clone()))
+}
+
+/// Halts `plan` if the pod of the active Job is not created, does not start or does not terminate.
+///
+/// Jobs have no deadline, and later backups wait for this one. So after [`MAX_WAIT`] the Job is
+/// deleted, and the backup fails.
+fn halt_if_blocked(plan: &mut Plan, backup: &CretoBackup, snapshot: &Snapshot) {
+    let Some(job) = snapshot.jobs.values().find(|job| job.run == Run::Active) else { return };
+    let Some(blocker) = &job.blocker else { return };
+
+    let mut since = backup.status.iter().flat_map(|status| &status.blocked_since);
+    let has_timed_out = since.any(|since| snapshot.now.duration_since(since.0) > MAX_WAIT);
+    if has_timed_out {
+        let reason = format!("blocked for {} hours: {blocker}", MAX_WAIT.as_hours());
+        plan.step = Some(delete_step(job));
+        plan.halt = Some(Halt::Failed(reason));
+    } else {
+        plan.rejection = blocker.rejection();
+        plan.halt = Some(Halt::Blocked(blocker.message.clone()));
+    }
 }
 
 /// Plans the attempt that follows those in `tried`: its source nodes, and the sequence to reach.
@@ -252,21 +280,25 @@ pub(super) fn upload(
     let cluster = &view.cluster;
     let number = tried.len();
 
-    // The condition lags behind the nodes, and is Unknown while too few of them respond. It is
-    // still needed, because one faulty node can claim to be ready.
-    let has_quorum = nodes.iter().any(|(_, status)| progress::votes(status))
-        && cluster.condition(QUORUM).is_none_or(|quorum| quorum.status != "False");
+    // Neither source is enough alone. One faulty node can claim to vote, and the condition
+    // lags behind the nodes, and is Unknown while too few of them respond.
+    let some_node_votes = nodes.iter().any(|(_, status)| progress::votes(status));
+    let is_quorum_lost = cluster.condition(QUORUM).is_some_and(|quorum| quorum.status == "False");
+    let has_quorum = some_node_votes && !is_quorum_lost;
 
     let mut eligible = progress::sources(nodes, has_quorum, |name| {
         let history = cluster.names.ordinal(name).and_then(|ordinal| view.histories.get(&ordinal));
         history.is_some_and(|history| history.backfill_percent.is_some())
     });
+    // Ranks the nodes, by choosing the best of the remaining ones again and again.
     let sources = std::iter::from_fn(|| {
         let source = progress::choose(&eligible, tried, has_quorum)?;
         eligible.retain(|(_, status)| status.name != source.pod);
         Some(source)
     });
 
+    // The backup must reach the last backup's end, and the checkpoint that `w` nodes report: a
+    // weak quorum, which is so many that at least one is honest.
     let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
     let reaches = progress::checkpoint(nodes, view.quorum().w).max(last);
     UploadPlan { number, has_quorum, sources: sources.collect(), reaches }
@@ -304,11 +336,13 @@ fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<
     });
 
     let is_obsolete = |job: &&ObservedJob| match &job.run {
-        // Without its result, the CretoBackups of what it pruned would stay Completed.
+        // An empty result means that the pod is gone, and with it the list of what it pruned. The
+        // verification is repeated, or else the CretoBackups of those backups would stay Completed.
         Run::Succeeded(result) => result.is_empty() && prunes(&job.job),
         Run::Failed(_) => false,
         Run::Active => {
-            // It may have started before a restore or a hold that needs an old backup.
+            // A Job that prunes may have started before a restore or a hold that needs an old
+            // backup. A Job is also replaced if the spec has changed before it could run.
             let may_prune = snapshot.restoring.is_none()
                 && jobs::knows_holds(&job.job, &held_ids(&snapshot.backups));
             (prunes(&job.job) && !may_prune) || job.is_outdated(&builder.revision())
@@ -332,8 +366,11 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
         };
 
         let node = job.annotations().get(NODE).cloned().unwrap_or_default();
+        // The verification has a copy of the upload's result, which outlives the upload's pod.
         let result = verify.and_then(|job| job.annotation(UPLOADED).cloned());
         let run = result.map_or_else(|| run.clone(), Run::Succeeded);
+
+        // An upload that succeeded still counts as failed if it ends too early, or is of a fork.
         let run =
             progress::require_sequence(run, annotation(job, MIN_SEQUENCE).unwrap_or_default());
         let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().evaluate(run);
@@ -362,12 +399,15 @@ fn verification(
     created: &CreateOutput,
 ) -> Job {
     let may_prune = pruning_blocker(builder.cluster, snapshot, witness, created).is_none();
-    let retention = builder.cluster.spec.backup.as_ref().map(|backup| &backup.retention);
-    let mut job =
-        builder.verify(number, &created.id, &created.chain_hash, retention.filter(|_| may_prune));
+    // A Job without a retention policy prunes nothing.
+    let spec = builder.cluster.spec.backup.as_ref();
+    let retention = if may_prune { spec.map(|backup| &backup.retention) } else { None };
+    let mut job = builder.verify(number, &created.id, &created.chain_hash, retention);
     job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
     job.annotations_mut().insert(UPLOADED.into(), json!(created).to_string());
 
+    // Tell the Job which backups of this chain and bucket are verified. It does not take the
+    // bucket's word for that.
     let verified = snapshot.backups.iter().flat_map(|backup| &backup.status).filter(|other| {
         other.verified_at.is_some()
             && other.chain_id.as_deref() == Some(builder.chain_id)
@@ -377,7 +417,8 @@ fn verification(
     let ids: BTreeSet<String> = verified.filter_map(|other| other.id.clone()).collect();
     jobs::set_listed(&mut job, &Vec::from_iter(ids));
 
-    let confirmed = (witness.verdict(created) == Some(true)).then_some(created.chain_hash.as_str());
+    let is_confirmed = witness.verdict(created) == Some(true);
+    let confirmed = if is_confirmed { Some(created.chain_hash.as_str()) } else { None };
     jobs::set_retention_inputs(&mut job, confirmed, &held_ids(&snapshot.backups));
     job
 }
@@ -394,11 +435,12 @@ fn pruning_blocker(
     } else if cluster.has_unsaved_key() {
         Some("until `kubectl creto recovery-file` has saved the backup key".to_owned())
     } else if !witness.survivors.is_empty() {
-        // The backups of several survivors must not prune each other.
+        // Survivors are recorded only without a quorum. Their backups must not prune each other.
         Some("while the chain has no quorum".to_owned())
     } else if witness.verdict(created) != Some(true) {
         Some("because the live validators did not confirm its chain hash".to_owned())
     } else if !held_ids(&snapshot.backups).is_empty() && created.version.is_none() {
+        // An image that reports no version is too old to know holds.
         Some(format!("because this node image ignores {HOLD_ANNOTATION}; upgrade it"))
     } else {
         None
@@ -413,13 +455,15 @@ pub(super) fn expired(backups: &[CretoBackup], pruned: &[String]) -> Vec<CretoBa
     let mut failed = 0;
     backups.retain(|backup| {
         failed += usize::from(phase(backup) == FAILED);
-        backup.status.iter().flat_map(|status| &status.id).any(|id| pruned.contains(id))
-            || (phase(backup) == FAILED && failed > FAILED_HISTORY_LIMIT)
+        let is_old_failure = phase(backup) == FAILED && failed > FAILED_HISTORY_LIMIT;
+        let is_pruned =
+            backup.status.iter().flat_map(|status| &status.id).any(|id| pruned.contains(id));
+        is_pruned || is_old_failure
     });
     backups
 }
 
-/// Returns the IDs of the backups that a hold exempts from retention.
+/// Returns the IDs of the backups with a hold, the annotation by which a user forbids pruning them.
 fn held_ids(backups: &[CretoBackup]) -> Vec<String> {
     backups
         .iter()

@@ -4,7 +4,7 @@
 use super::{
     apply::{StepError, apply, delete_backups, upload},
     observe::{chain, list_jobs, observe, upload_progress},
-    plan::{self, Step},
+    plan::{self, Plan, Step},
     progress::Next,
     status::{self, Outcome},
 };
@@ -66,7 +66,8 @@ async fn reconcile_backup(
     let Some(backup) = backup else { return Ok(Action::await_change()) };
 
     if !is_unfinished(&backup) {
-        // The Jobs are deleted only now: until the final status is stored, they have the result.
+        // The Jobs hold the backup's result until the final status is stored, so none is deleted
+        // before.
         let jobs = list_jobs(client, &namespace, &backup.name_any()).await?;
         for job in jobs.iter().filter(|job| plan::is_leftover(&backup, job)) {
             api::delete_job(client, &namespace, job).await?;
@@ -84,15 +85,7 @@ async fn reconcile_backup(
         Err(halt) => outcome.plan.halt = Some(halt),
         Ok(target) => {
             if let Err(error) = advance(context, &backup, &target, now, &mut outcome).await {
-                let is_final_step = matches!(outcome.plan.step, Some(Step::DeleteBackups(_)));
-                // Other backups wait for this one, so it reports a rejection, and times out.
-                outcome.failure = Some(match error {
-                    StepError::Unavailable(message) => message.into(),
-                    StepError::Api(error) => match Failure::of_request(&error) {
-                        failure if failure.reason.is_some() && !is_final_step => failure,
-                        _ => return Err(error.into()),
-                    },
-                });
+                outcome.failure = Some(reportable_failure(error, &outcome.plan)?);
             }
         }
     }
@@ -108,18 +101,42 @@ async fn reconcile_backup(
     }
 
     if status.phase.as_deref() == Some(FAILED) {
-        let cleanup = async {
-            let all =
-                api::list_backups(client, &Names::new(&namespace, &backup.spec.cluster)).await?;
-            delete_backups(client, &namespace, &plan::expired(&all, &[])).await
-        };
-        if let Err(error) = cleanup.await {
+        if let Err(error) = delete_old_failures(context, &namespace, &backup.spec.cluster).await {
             warn!(%error, "older failed CretoBackups stay until another one ends");
         }
     }
 
     // Requeue even after the final status: its write triggers no reconcile to delete the Jobs.
     Ok(Action::requeue(context.settings.timing.reconcile_backup))
+}
+
+/// Returns the failure to write into the status, or else the error with which the reconcile fails.
+///
+/// Other backups wait for this one, so a lasting problem has to reach the status, where it times
+/// out: a missing node or key, or a request that the API server would reject again. The exception
+/// is the last step, the deletion of old CretoBackups, when this backup is already verified.
+fn reportable_failure(error: StepError, plan: &Plan) -> Result<Failure, ReconcileError> {
+    let error = match error {
+        StepError::Unavailable(message) => return Ok(message.into()),
+        StepError::Api(error) => error,
+    };
+
+    let failure = Failure::of_request(&error);
+    let is_rejection = failure.reason.is_some();
+    let is_final_step = matches!(plan.step, Some(Step::DeleteBackups(_)));
+    if is_rejection && !is_final_step { Ok(failure) } else { Err(error.into()) }
+}
+
+/// Deletes the failed CretoBackups of `cluster`, apart from the newest few.
+async fn delete_old_failures(
+    context: &Context,
+    namespace: &str,
+    cluster: &str,
+) -> kube::Result<()> {
+    let client = &context.client;
+    let all = api::list_backups(client, &Names::new(namespace, cluster)).await?;
+    let none_pruned: &[String] = &[];
+    delete_backups(client, namespace, &plan::expired(&all, none_pruned)).await
 }
 
 /// Observes, plans and applies. `outcome` keeps the plan if its step fails.
@@ -147,6 +164,7 @@ async fn advance(
     if let Some(step) = &outcome.plan.step {
         apply(context, &builder, step).await?;
     } else if let (Some(attempts), None) = (&outcome.plan.attempts, &outcome.plan.halt) {
+        // Only these two cases need the nodes, which are polled for them now.
         match &attempts.next {
             Next::Upload { .. } => {
                 let (observation, nodes) = chain(context, cluster).await?;

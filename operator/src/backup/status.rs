@@ -56,6 +56,7 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
         status.destination = None;
     }
 
+    // A failed step counts as waiting, so it too fails the backup once the time is up.
     let since = plan.waiting_since.max(created_at(backup));
     let has_timed_out = since.is_some_and(|since| now.duration_since(since) > MAX_WAIT);
     let halt = failure.map(|failure| Halt::Waiting(failure.message)).or(plan.halt);
@@ -67,7 +68,11 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
     });
 
     let is_blocked = matches!(halt, Some(Halt::Waiting(_) | Halt::Blocked(_)));
-    status.blocked_since = status.blocked_since.or(Some(Time(now))).filter(|_| is_blocked);
+    if is_blocked {
+        status.blocked_since.get_or_insert(Time(now));
+    } else {
+        status.blocked_since = None;
+    }
     match halt {
         Some(Halt::Failed(reason)) => {
             status.phase = Some(FAILED.into());
@@ -80,7 +85,9 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
         None => {}
     }
 
-    set_conditions(&mut status, rejection.filter(|_| is_blocked), backup.metadata.generation, now);
+    // A rejection is reported only while it holds the backup up.
+    let rejection = if is_blocked { rejection } else { None };
+    set_conditions(&mut status, rejection, backup.metadata.generation, now);
     status
 }
 

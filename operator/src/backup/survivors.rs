@@ -25,6 +25,7 @@ pub(super) fn next(uploads: &[Upload], reported: &[(String, u64)]) -> Next {
         return next;
     }
 
+    // Evaluate each attempt as if it were the only one, to find all that are verified.
     let verified = uploads.chunks(1).filter_map(|attempt| match progress::next(attempt) {
         Next::Complete { node, created, checked } => Some((node, created, checked)),
         _ => None,
@@ -36,7 +37,8 @@ pub(super) fn next(uploads: &[Upload], reported: &[(String, u64)]) -> Next {
     let last = last_proved(&created);
     let ahead = reported.iter().filter(|(_, sequence)| *sequence > last);
     let is_unread = |name: &String| verified.clone().all(|(node, ..)| node != *name);
-    if uploads.len() < MAX_ATTEMPTS && ahead.clone().any(|(name, _)| is_unread(name)) {
+    let may_find_more = ahead.clone().any(|(name, _)| is_unread(name));
+    if may_find_more && uploads.len() < MAX_ATTEMPTS {
         return Next::Upload { number: uploads.len() };
     }
 

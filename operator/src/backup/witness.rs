@@ -4,8 +4,9 @@
 //! verifies and is still a fork, so the operator collects evidence and stores it on the upload Job.
 //!
 //! Invariant: nothing is pruned for a backup unless `w` validators report its chain hash, or a
-//! quorum of the current validators signed it. Of any `w` validators at least one is honest, and
-//! the chain hash at a sequence covers all records up to it.
+//! quorum of the current validators signed it. `w` is the size of a weak quorum, of which at least
+//! one validator is honest. The chain hash at a sequence (a position in the chain) covers all
+//! records up to it.
 
 use super::progress::CreateOutput;
 use crate::job::Run;
@@ -50,6 +51,8 @@ impl Witness {
             Some((end, hashes.clone().find(is_agreed)?.clone()))
         };
 
+        // The operator's epoch counts as current if enough nodes are in it, and too few are past it
+        // to be believed. An owner with fewer than `w` nodes needs all of its own.
         let is_current = |epoch: &&ProvenEpoch| {
             let count = |ordering| {
                 nodes
@@ -77,8 +80,15 @@ impl Witness {
         }
 
         let ((pin, opened_at), signed_by) = self.epoch.as_ref().zip(created.signed_by.as_ref())?;
-        // Up to the epoch's start, earlier validators sign legitimately.
-        (pin == signed_by || sequence > *opened_at).then(|| pin == signed_by)
+        if pin == signed_by {
+            Some(true)
+        } else if sequence > *opened_at {
+            // Other validators have signed a record that belongs to the current epoch.
+            Some(false)
+        } else {
+            // Up to the epoch's start, earlier validators sign legitimately.
+            None
+        }
     }
 
     /// Turns an upload of a fork into a failure, so that another node is tried.

@@ -61,6 +61,15 @@ pub enum LeadershipLost {
     Unconfirmed,
 }
 
+/// The result of one attempt to renew the lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Renewal {
+    Renewed,
+    HeldByOther,
+    /// Another write came between the read of the lease and its renewal.
+    Conflict,
+}
+
 /// The content of a lease, and when this process first saw that content.
 #[derive(Clone, Debug)]
 struct ObservedLease {
@@ -128,10 +137,10 @@ impl Candidate {
 
             let sent_at = Instant::now();
             match timeout_at(end.min(sent_at + self.timings.request), self.renew()).await {
-                Ok(Ok(Some(true))) => renewed = sent_at,
-                Ok(Ok(Some(false))) => return LeadershipLost::HeldByOther,
-                // Another write came first. The next attempt shows who holds the lease.
-                Ok(Ok(None)) => {}
+                Ok(Ok(Renewal::Renewed)) => renewed = sent_at,
+                Ok(Ok(Renewal::HeldByOther)) => return LeadershipLost::HeldByOther,
+                // The next attempt shows who holds the lease.
+                Ok(Ok(Renewal::Conflict)) => {}
                 Ok(Err(error)) => warn!(%error, "the lease was not renewed; retrying"),
                 Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
@@ -235,21 +244,22 @@ impl Candidate {
         }
     }
 
-    /// Renews the lease. Returns `Some(false)` if another operator holds it, and `None` if another
-    /// write came first.
-    async fn renew(&self) -> Result<Option<bool>, kube::Error> {
+    /// Renews the lease. It is created again if somebody has deleted it.
+    async fn renew(&self) -> Result<Renewal, kube::Error> {
         let Some(lease) = self.leases.get_opt(MANAGER).await? else {
-            // Somebody deleted the lease, and no other operator may acquire it yet.
-            return Ok(self.create().await?.then_some(true));
+            // No other operator may acquire a deleted lease before it would have expired.
+            let is_created = self.create().await?;
+            return Ok(if is_created { Renewal::Renewed } else { Renewal::Conflict });
         };
 
         let holder = lease.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref());
         if holder != Some(self.identity.as_str()) {
-            return Ok(Some(false));
+            return Ok(Renewal::HeldByOther);
         }
 
         let renewed = json!({ "renewTime": MicroTime(self.clock.now()) });
-        Ok(self.write(&lease, renewed).await?.then_some(true))
+        let is_written = self.write(&lease, renewed).await?;
+        Ok(if is_written { Renewal::Renewed } else { Renewal::Conflict })
     }
 
     /// Patches the spec of `lease`. Returns false if the lease has changed since it was read.

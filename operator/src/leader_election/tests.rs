@@ -207,7 +207,7 @@ async fn a_lease_that_somebody_deletes_stays_with_its_holder() {
 
     server.lock().unwrap().lease = None;
     assert!(!other.attempt(&mut seen).await.unwrap(), "its holder acts on");
-    assert_eq!(us.renew().await.unwrap(), Some(true));
+    assert_eq!(us.renew().await.unwrap(), Renewal::Renewed);
     assert_eq!(holder(&server), "us");
 }
 

@@ -27,8 +27,9 @@ pub(super) fn node_toml(params: &RenderParams<'_>) -> String {
 pub(super) fn restart_hash(params: &RenderParams<'_>) -> Hash {
     let whole = config_hash(&node_toml(params));
     // Nodes of earlier releases reload nothing. For them the hash covers the whole file, as it did
-    // in earlier operators.
-    if !params.nodes_reload || params.running_config == Some(whole.to_string().as_str()) {
+    // in earlier operators. Pods that already run with that hash keep it, and so do not restart.
+    let runs_with_whole = params.running_config == Some(whole.to_string().as_str());
+    if !params.nodes_reload || runs_with_whole {
         return whole;
     }
 
@@ -40,11 +41,9 @@ pub(super) fn restart_hash(params: &RenderParams<'_>) -> Hash {
     config_hash(&format_toml(params, &spec))
 }
 
-/// Formats `node.toml` with the settings of `spec`, which may differ from the cluster's own.
-fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
+/// Formats the lines of `bootstrap_peers`: the addresses at which a node first looks for others.
+fn bootstrap_peers(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
     let names = &params.cluster.names;
-    let consensus = &spec.consensus;
-    let tuning = &spec.tuning;
 
     // `dns4` resolves a name to IPv4 addresses only.
     let dns = if params.settings.listen_ip.is_ipv6() { "dns" } else { "dns4" };
@@ -63,6 +62,62 @@ fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
     for peer in spec.members.iter().flat_map(|members| &members.peers) {
         writeln!(peers, "    \"{peer}\",").unwrap_or_default();
     }
+    peers
+}
+
+/// Returns true if the nodes must not prune, that is, delete old records, whatever the spec says.
+fn is_pruning_paused(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> bool {
+    let cluster = params.cluster;
+    // The backups of pruned records would be unreadable if the only copy of their key were lost.
+    if cluster.has_unsaved_key() {
+        return true;
+    }
+    // With `requireArchived`, a node prunes only what a verified backup holds. The operator relies
+    // on that only once all nodes run a supported release.
+    if cluster.requires_archived() {
+        return !cluster.runs_supported_image();
+    }
+
+    // The first backup of a restored chain reads all records of the chain before it, which are old
+    // and would be pruned at once.
+    let is_restored = spec.bootstrap.is_some() || cluster.status.restored.is_some();
+    let awaits_first_backup = spec.backup.is_some() && cluster.status.last_backup.is_none();
+    is_restored && awaits_first_backup
+}
+
+/// Formats the lines of `[storage]` that say which old records the nodes prune.
+fn retention_settings(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
+    let mut lines = String::new();
+    let Some(retention) = &spec.storage.records else { return lines };
+    let require_archived = params.cluster.requires_archived();
+
+    if is_pruning_paused(params, spec) {
+        if require_archived && params.cluster.limits_records() {
+            // A century prunes nothing. Without any limit, a node that is behind would refuse the
+            // snapshot that it needs, and the rollout would never end.
+            lines.push_str("retention_hours = 876000\n");
+        }
+        return lines;
+    }
+
+    writeln!(lines, "require_archived = {require_archived}").unwrap_or_default();
+    let limits =
+        [("retention_hours", retention.max_age_hours), ("retention_mb", retention.max_size_mb)];
+    for (key, limit) in limits {
+        if let Some(limit) = limit {
+            writeln!(lines, "{key} = {limit}").unwrap_or_default();
+        }
+    }
+    lines
+}
+
+/// Formats `node.toml` with the settings of `spec`, which may differ from the cluster's own.
+fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
+    let names = &params.cluster.names;
+    let consensus = &spec.consensus;
+    let tuning = &spec.tuning;
+
+    let peers = bootstrap_peers(params, spec);
 
     // Older nodes do not know this section, so it is written only if the spec asks for it.
     let traces = spec.monitoring.traces.as_ref();
@@ -70,34 +125,7 @@ fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
         format!("\n[traces]\nendpoint = \"{endpoint}\"\none_in = {one_in}\n")
     });
 
-    // Pruning of old records may have to pause. For example, the first backup of a restored chain
-    // reads all records of the chain before it, which are old.
-    let status = &params.cluster.status;
-    let awaits_first_backup = (spec.bootstrap.is_some() || status.restored.is_some())
-        && spec.backup.is_some()
-        && status.last_backup.is_none();
-    let mut records = String::new();
-    let require_archived = params.cluster.requires_archived();
-    let is_paused =
-        if require_archived { !params.cluster.runs_supported_image() } else { awaits_first_backup };
-    let is_paused = is_paused || params.cluster.has_unsaved_key();
-    if let Some(retention) = spec.storage.records.as_ref().filter(|_| !is_paused) {
-        writeln!(records, "require_archived = {require_archived}").unwrap_or_default();
-        let limits =
-            [("retention_hours", retention.max_age_hours), ("retention_mb", retention.max_size_mb)];
-        for (key, limit) in limits {
-            if let Some(limit) = limit {
-                writeln!(records, "{key} = {limit}").unwrap_or_default();
-            }
-        }
-    }
-    let has_limit = spec.storage.records.is_some() && params.cluster.limits_records();
-    if require_archived && is_paused && has_limit {
-        // A century prunes nothing. Without any limit, a node that is behind would refuse the
-        // snapshot that it needs, and the rollout would never end.
-        records.push_str("retention_hours = 876000\n");
-    }
-
+    let records = retention_settings(params, spec);
     let pacing = consensus.max_decisions_per_second;
     let pacing = pacing.map(|limit| format!("max_decisions_per_second = {limit}\n"));
     let members = spec.members.as_ref().map(|members| {

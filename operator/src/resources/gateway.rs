@@ -214,15 +214,16 @@ pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<Strin
 /// Returns true if the client Service should select the gateway instead of the nodes.
 ///
 /// That is so once a gateway pod is ready, and from then on while the spec has a gateway. A cluster
-/// that authenticates waits for a ready pod only if its nodes already have clients.
+/// whose nodes are closed to clients selects the gateway from the start. It waits for a ready pod
+/// only if clients already use the nodes through the Service.
 #[must_use]
 pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let has_clients = cluster.status.bootstrapped
         && live.contains_key(&Key { kind: Kind::Service, name: cluster.names.api() });
+    let serves_from_start = cluster.closes_nodes() && !has_clients;
+    let has_ready_pod = deployment_number(live, cluster, "/status/readyReplicas") > 0;
     cluster.spec.api.is_some()
-        && ((cluster.closes_nodes() && !has_clients)
-            || deployment_number(live, cluster, "/status/readyReplicas") > 0
-            || service_selects_it(cluster, live))
+        && (serves_from_start || has_ready_pod || service_selects_it(cluster, live))
 }
 
 /// Returns the desired and ready pods for the status, or `None` if the spec has no gateway.
@@ -325,6 +326,7 @@ fn deployment(params: &RenderParams<'_>, gateway: &Gateway, key: Hash) -> Deploy
     pod::annotate(&mut template, GATEWAY_KEY, key);
 
     let mut metadata = metadata(params, &names.api());
+    // Record the default image, so that the gateway can keep it until a maintenance window opens.
     if gateway.image.is_none() && !params.cluster.spec.maintenance_windows.is_empty() {
         let image = params.default_gateway_image().into();
         metadata.annotations.get_or_insert_default().insert(DEFAULT_IMAGE.into(), image);
@@ -383,7 +385,8 @@ fn volumes(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<Volume> {
         .collect()
 }
 
-fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
+/// Returns the gateway's environment variables. The user's own come last.
+fn environment(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<EnvVar> {
     let names = &params.cluster.names;
     // Each validator has the name of its pod, even one that joins later.
     let nodes = format!("https://{{name}}.{}.{}.svc:{API_PORT}", names.headless(), names.namespace);
@@ -409,6 +412,16 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_PLAIN_HTTP", "true"));
     }
 
+    env.extend(access_variables(params, gateway));
+    env.extend(backup_variables(params));
+    env.extend(super::intake::variables(gateway));
+    env.extend(gateway.env.iter().map(user_variable));
+    env
+}
+
+/// Returns the variables that decide who may call the gateway, and how often.
+fn access_variables(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<EnvVar> {
+    let mut env = Vec::new();
     if gateway.admits_anonymous() {
         env.push(variable(ANONYMOUS, "true"));
     }
@@ -416,7 +429,8 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
         env.push(variable(UNSAVED_KEY, params.cluster.save_command()));
     }
 
-    // Older images ignore the second variable, so the first one is always set.
+    // There are up to two files of tokens: the user's, and the one for `spec.api.clients`. Older
+    // images ignore `CRETO_EXTRA_TOKENS`, so a single file always goes into `CRETO_TOKENS`.
     let tokens = gateway.tokens.iter().map(|tokens| format!("/etc/cretoai/tokens/{}", tokens.key));
     let clients = gateway.clients.iter().map(|_| format!("/etc/cretoai/clients/{TOKENS_KEY}"));
     let files = ["CRETO_TOKENS", "CRETO_EXTRA_TOKENS"].into_iter().zip(tokens.chain(clients));
@@ -428,6 +442,14 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
     if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
+    env
+}
+
+/// Returns the variables that connect the gateway to the archiver, which uploads new records to the
+/// bucket, and to the history reader, which serves old ones from there.
+fn backup_variables(params: &RenderParams<'_>) -> Vec<EnvVar> {
+    let names = &params.cluster.names;
+    let mut env = Vec::new();
 
     // The archiver serves the anchors, which are chain hashes that witnesses have cosigned, and the
     // successors, which are restored chains that have taken over from this one.
@@ -436,7 +458,11 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
     if continuous.is_some_and(|continuous| continuous.anchoring.is_some()) {
         env.push(variable("CRETO_ANCHOR_LOG", archiver.clone()));
     }
-    if let Some(backup) = params.cluster.spec.backup.as_ref().filter(|_| params.cluster.fences()) {
+    // The fence makes the gateway refuse writes once there is a successor, unless the user has
+    // declared that chain abandoned.
+    if params.cluster.fences()
+        && let Some(backup) = &params.cluster.spec.backup
+    {
         env.push(variable("CRETO_FENCE", archiver));
         // A gateway that restarts while the bucket is down has no other source for the successors.
         let successors = params.cluster.status.successors.iter().filter(|next| next.authentic);
@@ -454,10 +480,10 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_HISTORY", url));
         env.push(variable("CRETO_HISTORY_KEY", format!("/etc/cretoai/history/{SEED_KEY}")));
     }
+    env
+}
 
-    env.extend(super::intake::variables(gateway));
-    env.extend(gateway.env.iter().map(user_variable));
-
+fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
     let mounts = volumes(params, gateway);
     let mounts = mounts.iter().map(|volume| {
         let path = format!("/etc/cretoai/{}", volume.name);
@@ -467,7 +493,7 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
     Container {
         name: "api".into(),
         image: Some(image.into()),
-        env: Some(env),
+        env: Some(environment(params, gateway)),
         ports: Some(vec![
             container_port("api", API_PORT, "TCP"),
             container_port("metrics", METRICS_PORT, "TCP"),
@@ -477,6 +503,7 @@ fn container(params: &RenderParams<'_>, gateway: &Gateway) -> Container {
             limits: filled(&gateway.resources.limits),
             claims: None,
         }),
+        // The numbers are the period and the timeout in seconds, and the failure threshold.
         liveness_probe: Some(probe("/health", 10, 5, 6)),
         readiness_probe: Some(probe("/ready", 2, 2, 2)),
         volume_mounts: Some(mounts.collect()),

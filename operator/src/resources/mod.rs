@@ -106,8 +106,9 @@ pub struct RenderParams<'a> {
     pub min_zones: Option<i32>,
 }
 
-/// Returns the ConfigMap key for the pin of a chain. It contains the chain ID, so that a later
-/// chain under the same name never gets this one's pin.
+/// Returns the ConfigMap key for the pin, which tells the gateway the newest verified validators.
+///
+/// The key contains the chain ID, so that a later chain of the same name never gets an old pin.
 #[must_use]
 pub fn pin_key(identity: &ChainIdentity) -> Option<String> {
     identity.genesis.as_ref().map(|signed| format!("{}.pin", signed.genesis.chain_id()))
@@ -134,7 +135,8 @@ impl RenderParams<'_> {
     /// Returns the gateway's spec, once there is a chain that it can follow.
     #[must_use]
     pub fn gateway(&self) -> Option<&Gateway> {
-        self.cluster.spec.api.as_ref().filter(|_| self.identity.genesis.is_some())
+        let has_chain = self.identity.genesis.is_some();
+        if has_chain { self.cluster.spec.api.as_ref() } else { None }
     }
 
     /// Returns the key of the gateway's pin in the ConfigMap, if there is a gateway.
@@ -367,7 +369,8 @@ pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
         }
     }
     for key in preserved_spec_fields(desired.key.kind) {
-        // Keeping another class silently could leave an internal gateway on a public balancer.
+        // A class that the spec names is sent even if the live one differs. Silently keeping the
+        // live class could leave an internal gateway on a public balancer.
         if *key == "loadBalancerClass" && object["spec"].get(key).is_some() {
             continue;
         }
@@ -380,8 +383,8 @@ pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
     if let Some(map) = metadata.as_object_mut() {
         map.remove("managedFields");
     }
-    // Remove the labels and annotations that came from the spec. Those that it still has are added
-    // again below.
+    // Remove the labels and annotations that came from the cluster's spec, so that one that the
+    // user has deleted there goes away. Those that the spec still has are added again below.
     let inherited = json!(InheritedMetadata::of(&metadata_of(live)));
     for list in ["labels", "annotations"] {
         if let Some(map) = metadata.get_mut(list).and_then(Value::as_object_mut) {

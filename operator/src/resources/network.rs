@@ -82,8 +82,11 @@ pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
     // A foreign pod that has all the labels but no port of this name gets no traffic.
     let mut target = IntOrString::String("api".into());
 
-    if let Some(gateway) = params.cluster.spec.api.as_ref().filter(|_| params.gateway_serves) {
+    if params.gateway_serves
+        && let Some(gateway) = &params.cluster.spec.api
+    {
         selector = gateway::managed_selector(names);
+        // The Service waits as ClusterIP until all pods of the gateway require tokens.
         if !params.service_waits {
             kind = gateway.service.kind.as_str();
             // Kubernetes rejects a traffic policy for ClusterIP, and Cluster is the default
@@ -113,7 +116,7 @@ pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
     }
 
     if params.cluster.is_being_replaced() && !params.gateway_serves {
-        // No pod has this label. Otherwise a validator that returns would get clients again.
+        // Select no pod, by a label that none has, so that a validator that returns gets no client.
         selector.insert(replacement::ANNOTATION.into(), "fenced".into());
     }
 
@@ -172,16 +175,19 @@ pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
     ]
     .map(|(suffix, port, protocol, from)| {
         let metadata = params.metadata(&names.network_policy(suffix));
-        // A validator that returns may still serve a gateway, so it must find no quorum before the
-        // operator has told it to refuse clients. Once the operator reaches a whole quorum, they
-        // may connect, because a chain that decides again is kept.
+
+        // While the chain is being replaced, the port for clients is closed. So is the port for
+        // peers: a validator that returns may still serve a gateway, and must find no quorum before
+        // the operator has told it to refuse clients. Once the operator reaches a whole quorum of
+        // validators, the port for peers opens, because a chain that decides again is kept.
         let is_isolated =
             port == PEER_PORT && !replacement::has_quorum_of_keys(&params.cluster.status);
         let is_fenced = params.cluster.is_being_replaced() && (port == API_PORT || is_isolated);
 
         let mut policy =
             policy(metadata, names.selector(), vec![ingress_rule(from, port, protocol)]);
-        if let Some(spec) = policy.spec.as_mut().filter(|_| is_fenced) {
+        if is_fenced && let Some(spec) = &mut policy.spec {
+            // A policy without rules admits nobody.
             spec.ingress = None;
         }
         policy

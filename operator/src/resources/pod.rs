@@ -60,7 +60,9 @@ pub(super) fn template(
     let affinity = own.affinity.and_then(|affinity| serde_json::from_value(affinity).ok());
     pod.affinity = if is_validator { cluster.spec.affinity.clone() } else { affinity };
     pod.node_selector = filled(own.node_selector.as_ref().unwrap_or(&common.node_selector));
-    let priority = common.priority_class_name.clone().filter(|_| workload != Workload::Job);
+    // A Job gets a priority class only from its own placement.
+    let priority =
+        if workload == Workload::Job { None } else { common.priority_class_name.clone() };
     pod.priority_class_name = own.priority_class_name.or(priority).as_ref().and_then(filled);
     let tolerations = own.tolerations.as_ref().unwrap_or(&common.tolerations);
     pod.tolerations = match workload {
@@ -105,7 +107,7 @@ fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
 /// Returns the security context of a pod. The kubelet gives the volumes to the pod's group, whether
 /// the operator or the platform chose it.
 pub(super) fn pod_security(settings: &Settings) -> PodSecurityContext {
-    let user = (!settings.platform_users).then_some(NODE_USER);
+    let user = if settings.platform_users { None } else { Some(NODE_USER) };
     PodSecurityContext {
         run_as_non_root: Some(true),
         run_as_user: user,

@@ -63,6 +63,7 @@ pub(super) fn service_account(params: &RenderParams<'_>) -> ServiceAccount {
 pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
     let names = &params.cluster.names;
     let quorum = params.quorum;
+    // `q` is the quorum. A chain that can spare more than `f` validators is sized to lose a zone.
     let staying = if quorum.tolerates_extra_absence() { quorum.n - 1 } else { quorum.q };
     let min_available = staying.saturating_sub(params.others) + params.foreign_pods;
 
@@ -188,7 +189,9 @@ fn constraints(params: &RenderParams<'_>) -> Vec<TopologySpreadConstraint> {
     if constraints.is_empty() {
         constraints = spread(&selector);
         let over_zones = constraints.iter_mut().find(|constraint| constraint.topology_key == ZONE);
-        if let Some(constraint) = over_zones.filter(|_| params.requires_zone_spread) {
+        if params.requires_zone_spread
+            && let Some(constraint) = over_zones
+        {
             constraint.when_unsatisfiable = "DoNotSchedule".into();
             // The tainted Nodes of a lost zone must not count as an empty zone, or no validator
             // could start in the others.
@@ -232,7 +235,8 @@ fn container(params: &RenderParams<'_>) -> Container {
         }),
 
         // Liveness checks only the process, because a restart cannot repair a lost quorum. Opening
-        // a large store after a crash may take minutes, hence the startup probe.
+        // a large store after a crash may take minutes, hence the startup probe. The numbers are
+        // the period and the timeout in seconds, and the failure threshold.
         startup_probe: Some(probe("/health", 2, 2, 150)),
         liveness_probe: Some(probe("/health", 10, 5, 6)),
         readiness_probe: Some(probe("/ready", 2, 2, 2)),

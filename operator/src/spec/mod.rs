@@ -4,14 +4,26 @@
 //! reject bad input. It is checked again here, because the CRD may be older or newer than this
 //! operator, which must never act on a value that it does not understand.
 //!
-//! # Terms
+//! # Validators
 //!
-//! - The admin key signs changes of the validators. It is in a Secret, or in an external signer.
-//! - A shared chain has several owners, each of whom runs some validators and has an admin key.
-//! - The gateway is the HTTP server between clients and validators.
-//! - The destination is the bucket for backups, and a recovery file holds what a restore needs to
-//!   read it. A standby has no chain yet, and waits for a restore.
-//! - A successor is a chain that was restored from this one, and takes over from it.
+//! The validators are the nodes that vote. `spec.replicas` of them are pods of this cluster, and
+//! `spec.members` adds others in one of two ways: `external` lists machines outside of Kubernetes,
+//! and `chain` names a shared chain, of which several owners each run a part. `spec.owners()` is
+//! `spec.members` in the second case only. The admin key signs each change of the validators.
+//!
+//! # The generated backup key
+//!
+//! Unless the user supplies a key for backups, the operator generates one into a Secret. Backups
+//! would be unreadable if that Secret were lost with its namespace, so the key is *pending*, and
+//! unused, until the user has saved it in a recovery file. Meanwhile:
+//!
+//! - A new ledger refuses writes ([`Cluster::holds_writes`]). One that has accepted writes goes on.
+//! - A ledger without backups uploads nothing ([`Cluster::holds_uploads`]). One with unencrypted
+//!   backups continues them.
+//! - No records and no backups are deleted ([`Cluster::has_unsaved_key`]).
+//!
+//! A restore must not wait for a person, so it uses its key at once. That key is unsaved without
+//! being pending, and only the last rule applies.
 
 pub(crate) mod placement;
 
@@ -37,6 +49,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 pub use crate::schedule::{cron as schedule, never_fires};
+
+/// The longest name of a cluster that leaves room for the names of its pods.
+const MAX_NAME_LENGTH: usize = 40;
+/// The protocol version that is assumed while the status has none.
+const FIRST_PROTOCOL: u32 = 1;
 
 /// Settings of the operator itself, from its installation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,9 +85,11 @@ pub struct Cluster {
     /// The spec in effect, with its defaults. Here an absent gateway, certificate, key or archiver
     /// means that there is none.
     pub spec: CretoClusterSpec,
-    /// The spec as a recovery file and the bucket store it.
+    /// The user's spec without defaults, in a form that means the same in another CretoCluster. A
+    /// recovery file and the bucket store it for a restore. It names even a pending backup key.
     pub portable_spec: CretoClusterSpec,
-    /// The protections that are in force under this spec.
+    /// The protections that are in force under this spec, such as the encryption of backups. The
+    /// status records them, and the next spec is compared with that record.
     pub safeguards: Safeguards,
     /// The Secret in which the operator generates the backup key, if it does.
     pub generated_key: Option<String>,
@@ -80,7 +99,7 @@ pub struct Cluster {
     pub replicas: usize,
     /// Validators on machines outside of Kubernetes, each with a proof that verifies.
     pub external: Vec<GenesisMember>,
-    /// The admin key, if a signer holds it.
+    /// The public admin key, if an external signing service holds the key instead of a Secret.
     pub signer_key: Option<PublicKey>,
     /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
     /// node restarts.
@@ -91,7 +110,8 @@ pub struct Cluster {
     pub recovery_file: Option<Digests>,
     /// The request to replace a chain that has lost its quorum. It may concern an earlier chain.
     pub replacement: Option<Replacement>,
-    /// Why the manifest does not control the spec, with the fix.
+    /// Why removing a field from the user's manifest would not remove it from the spec, with the
+    /// fix. This is about the field managers of server-side apply, not the owners of a chain.
     pub ownership_fault: Option<String>,
     /// Why `spec` has an earlier affinity instead of the one that the resource names.
     pub placement_fault: Option<String>,
@@ -203,62 +223,28 @@ impl Cluster {
         let namespace =
             cluster.metadata.namespace.clone().ok_or(SpecError::Unnamed("namespace"))?;
         let uid = cluster.metadata.uid.clone().ok_or(SpecError::Unnamed("uid"))?;
-        if name.len() > 40 {
+        if name.len() > MAX_NAME_LENGTH {
             return Err(SpecError::Name(name));
         }
 
-        let replicas = match cluster.spec.replicas {
-            // Other owners run the other validators.
-            2 if cluster.spec.members.is_some() => 2,
-            count @ (1 | 3..=31) => {
-                usize::try_from(count).map_err(|_| SpecError::Replicas(count))?
-            }
-            other => return Err(SpecError::Replicas(other)),
-        };
+        let replicas = replica_count(&cluster.spec)?;
 
+        // Fills in the defaults. A field that protects a running ledger, such as its list of
+        // clients, must not fall back to a default, so leaving it out is an error.
         let resolved = safeguards::resolve(cluster);
         if !resolved.omissions.is_empty() {
             return Err(SpecError::Omissions(resolved.omissions));
         }
         let mut spec = without_pending_key(&resolved);
-
-        let replaces_admin = spec.keys.replaces_admin();
-        if spec.owners().is_some()
-            && (spec.api.is_some() || spec.bootstrap.is_some() || replaces_admin)
-        {
-            return Err(SpecError::Members);
-        }
-        if spec.members.as_ref().is_some_and(|members| members.expels.as_ref() == Some(&name)) {
-            return Err(SpecError::Expels);
-        }
-        if let Some(address) = spec.members.as_ref().and_then(invalid_address) {
-            return Err(SpecError::Address(address.to_owned()));
-        }
+        check_members(&spec, &name)?;
 
         let names = Names::new(namespace, name);
         let external = external_validators(spec.external(), &names)?;
-        // The genesis of a restored chain has no external validators.
-        let was_restored = cluster.status.as_ref().is_some_and(|status| status.restored.is_some());
-        let in_genesis = if spec.bootstrap.is_some() || was_restored { 0 } else { external.len() };
-        if spec.owners().is_none()
-            && (replicas + in_genesis == 2 || replicas + external.len() > MAX_MEMBERS)
-        {
-            return Err(SpecError::Count(replicas + in_genesis));
-        }
+        let status = cluster.status.as_ref();
+        check_validator_count(&spec, status, replicas, external.len())?;
+        check_gateway_reach(&spec, status, replicas, external.len())?;
 
-        let protocol = cluster.status.as_ref().and_then(|status| status.protocol_version);
-        let protocol = protocol.and_then(|version| u32::try_from(version).ok()).unwrap_or(1);
-        let size = replicas + external.len();
-        let needed = Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w;
-        if spec.api.is_some() && needed > replicas {
-            return Err(SpecError::Gateway { needed, pods: replicas });
-        }
-
-        let operator_secrets = [names.control_key(), names.gateway_key()];
-        let admin = spec.keys.admin.as_ref().and_then(|admin| admin.secret_name.as_ref());
-        if let Some(secret) = admin.filter(|secret| operator_secrets.contains(secret)) {
-            return Err(SpecError::AdminSecret(secret.clone()));
-        }
+        check_admin_secret(&spec, &names)?;
         let signer = cluster.spec.keys.signer();
         let signer_key =
             signer.map(|signer| key_of(signer).ok_or(SpecError::SignerKey)).transpose()?;
@@ -268,18 +254,7 @@ impl Cluster {
         let pinned = annotation(PROTOCOL_VERSION)
             .map(|text| text.trim().parse().map_err(|_| SpecError::Protocol(text.clone())));
 
-        // An invalid affinity is fatal only if there is no record of the last valid ones.
-        let running = cluster.status.as_ref().filter(|status| placement::is_recorded(status));
-        let accepted = running.and_then(|status| status.accepted_affinities.as_ref());
-        let placement_fault = match placement::keep_accepted(&mut spec, accepted) {
-            Some((component, message)) if running.is_none() => {
-                return Err(SpecError::Affinity(component.into(), message));
-            }
-            fault => fault.map(|(component, message)| {
-                let error = SpecError::Affinity(component.into(), message);
-                format!("{error}; until then, those pods keep their last valid affinity")
-            }),
-        };
+        let placement_fault = replace_invalid_affinities(&mut spec, status)?;
 
         Ok(Self {
             placement_fault,
@@ -325,8 +300,8 @@ impl Cluster {
 
     /// Returns true if hibernation waits for the last record to be archived.
     ///
-    /// A chain with other members goes on without this cluster, so it has no last record to wait
-    /// for.
+    /// Only a cluster with an archiver, which uploads each new record, waits. A chain with
+    /// `spec.members` goes on without this cluster, so it has no last record to wait for.
     #[must_use]
     pub fn drains(&self) -> bool {
         let archives = self.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
@@ -334,7 +309,8 @@ impl Cluster {
             self.hibernation_reason(),
             Some("Hibernating" | "HibernatingWithoutEnd" | "Hibernated")
         );
-        self.wants_hibernation() && archives && self.spec.members.is_none() && !is_drained
+        let runs_all_validators = self.spec.members.is_none();
+        self.wants_hibernation() && archives && runs_all_validators && !is_drained
     }
 
     /// Returns the reason of the condition Hibernated, which records the progress of hibernation.
@@ -359,7 +335,7 @@ impl Cluster {
         is_requested && self.spec.bootstrap.is_none() && self.spec.owners().is_none()
     }
 
-    /// Returns true if the cluster is a standby that nobody has restored yet.
+    /// Returns true if the cluster is still a standby: it has no chain, and waits for a restore.
     #[must_use]
     pub fn is_standby(&self) -> bool {
         self.spec.backup.iter().any(|backup| backup.standby.is_some())
@@ -367,7 +343,8 @@ impl Cluster {
             && !self.status.bootstrapped
     }
 
-    /// Returns true if the gateway is to refuse writes once the chain has a successor.
+    /// Returns true if the gateway, the HTTP server between clients and validators, is to refuse
+    /// writes once a chain that was restored from this one has taken over.
     #[must_use]
     pub fn fences(&self) -> bool {
         self.spec.api.is_some()
@@ -382,8 +359,9 @@ impl Cluster {
 
     /// Returns true if the operator maintains the Secret that lists the gateway's clients.
     ///
-    /// With backups, that list also carries the settings. Once authentication is off, one more
-    /// reconcile revokes the clients.
+    /// With backups, that Secret also carries the cluster's settings into the bucket. After
+    /// authentication is turned off, the condition about credentials is still in the last status,
+    /// which gives one more reconcile in which to revoke the clients.
     #[must_use]
     pub fn has_client_list(&self) -> bool {
         self.authenticates() || self.spec.backup.is_some() || self.condition(CREDENTIALS).is_some()
@@ -412,7 +390,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the condition EarlierLedger, if it concerns this generation of the spec.
+    /// Returns the condition EarlierLedger, if it concerns this generation of the spec. It says
+    /// whether the destination, the bucket for backups, already has a ledger of this cluster.
     #[must_use]
     pub fn earlier_ledger(&self) -> Option<&Condition> {
         self.status.conditions.iter().find(|condition| {
@@ -425,6 +404,7 @@ impl Cluster {
     /// credentials are generated meanwhile.
     #[must_use]
     pub fn awaits_destination(&self) -> bool {
+        // Only a search that has found nothing rules a ledger out.
         let may_hold = self.earlier_ledger().is_none_or(|condition| condition.status != "False");
         self.is_standby() || (self.waits_for_restore() && !self.status.bootstrapped && may_hold)
     }
@@ -447,7 +427,8 @@ impl Cluster {
         self.authenticates() || self.holds_writes()
     }
 
-    /// Returns true if nothing is uploaded, because the ledger's only backup key is not saved.
+    /// Returns true if nothing is uploaded: the backup key is pending, and the ledger has no
+    /// unencrypted backups that could continue meanwhile.
     #[must_use]
     pub const fn holds_uploads(&self) -> bool {
         self.key_is_pending && self.safeguards.backups.is_none()
@@ -456,8 +437,9 @@ impl Cluster {
     /// Returns true if a generated backup key may exist only in this namespace.
     #[must_use]
     pub fn has_unsaved_key(&self) -> bool {
-        let saved = self.condition(RECOVERY_FILE);
-        self.generated_key.is_some() && saved.is_none_or(|found| found.reason == KEY_NOT_SAVED)
+        // Without the condition, no reconcile has checked yet, and the key counts as unsaved.
+        let condition = self.condition(RECOVERY_FILE);
+        self.generated_key.is_some() && condition.is_none_or(|found| found.reason == KEY_NOT_SAVED)
     }
 
     /// Returns the command that saves the first recovery file.
@@ -495,8 +477,8 @@ impl Cluster {
         self.spec.image.is_some() && self.spec.image != self.status.image
     }
 
-    /// Returns true if a history reader is to run. It uses the image that all nodes ran last, so
-    /// that has to be known.
+    /// Returns true if a history reader is to run, which serves old records from the bucket to the
+    /// gateway. It uses the image that all nodes ran last, so that image has to be known.
     #[must_use]
     pub fn serves_history(&self) -> bool {
         self.continuous().is_some_and(|continuous| continuous.history.is_some())
@@ -533,12 +515,123 @@ impl Cluster {
     }
 }
 
+/// Returns `spec.replicas`, if a cluster can have that many pods.
+fn replica_count(spec: &CretoClusterSpec) -> Result<usize, SpecError> {
+    match spec.replicas {
+        // No chain starts with two validators, but `spec.members` may add more to two pods.
+        2 if spec.members.is_some() => Ok(2),
+        count @ (1 | 3..=31) => usize::try_from(count).map_err(|_| SpecError::Replicas(count)),
+        other => Err(SpecError::Replicas(other)),
+    }
+}
+
+/// Checks `spec.members` of the cluster `name`, apart from its external machines.
+fn check_members(spec: &CretoClusterSpec, name: &str) -> Result<(), SpecError> {
+    // A gateway compares more nodes than one of several owners has, and one owner alone can neither
+    // restore the chain nor replace an admin key.
+    let needs_sole_owner =
+        spec.api.is_some() || spec.bootstrap.is_some() || spec.keys.replaces_admin();
+    let is_shared = spec.owners().is_some();
+    if is_shared && needs_sole_owner {
+        return Err(SpecError::Members);
+    }
+
+    let Some(members) = &spec.members else { return Ok(()) };
+    // An owner has the name of its CretoCluster.
+    if members.expels.as_deref() == Some(name) {
+        return Err(SpecError::Expels);
+    }
+    if let Some(address) = invalid_address(members) {
+        return Err(SpecError::Address(address.to_owned()));
+    }
+    Ok(())
+}
+
+/// Checks that `pods` and external `machines` add up to a number of validators that a chain can
+/// have. A shared chain is not checked, because the spec does not count the other owners' nodes.
+fn check_validator_count(
+    spec: &CretoClusterSpec,
+    status: Option<&CretoClusterStatus>,
+    pods: usize,
+    machines: usize,
+) -> Result<(), SpecError> {
+    if spec.owners().is_some() {
+        return Ok(());
+    }
+
+    // The genesis lists a chain's first validators. That of a restored chain has only the pods.
+    let is_restored =
+        spec.bootstrap.is_some() || status.is_some_and(|status| status.restored.is_some());
+    let in_genesis = if is_restored { pods } else { pods + machines };
+
+    // The protocol has two validators only as a step between one and three. Two tolerate no fault,
+    // because a decision needs both.
+    let starts_with_two = in_genesis == 2;
+    let has_too_many = pods + machines > MAX_MEMBERS;
+    if starts_with_two || has_too_many {
+        return Err(SpecError::Count(in_genesis));
+    }
+    Ok(())
+}
+
+/// Checks that a gateway, which reaches the `pods` but no external `machines`, reaches enough
+/// validators to confirm a response.
+fn check_gateway_reach(
+    spec: &CretoClusterSpec,
+    status: Option<&CretoClusterStatus>,
+    pods: usize,
+    machines: usize,
+) -> Result<(), SpecError> {
+    let protocol = status.and_then(|status| status.protocol_version);
+    let protocol =
+        protocol.and_then(|version| u32::try_from(version).ok()).unwrap_or(FIRST_PROTOCOL);
+
+    // `w` is the size of a weak quorum: so many validators that at least one of them is honest.
+    let needed = Quorum::of_protocol(pods + machines, FaultModel::Byzantine, protocol).w;
+    if spec.api.is_some() && needed > pods {
+        return Err(SpecError::Gateway { needed, pods });
+    }
+    Ok(())
+}
+
+/// Checks that the admin key is not in a Secret that is deleted with the CretoCluster.
+fn check_admin_secret(spec: &CretoClusterSpec, names: &Names) -> Result<(), SpecError> {
+    let operator_secrets = [names.control_key(), names.gateway_key()];
+    let admin = spec.keys.admin.as_ref().and_then(|admin| admin.secret_name.as_ref());
+    match admin {
+        Some(secret) if operator_secrets.contains(secret) => {
+            Err(SpecError::AdminSecret(secret.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Replaces each invalid affinity in `spec` with the last valid one, and returns a message about
+/// the first. An invalid affinity is an error only if `status` does not record the valid ones.
+fn replace_invalid_affinities(
+    spec: &mut CretoClusterSpec,
+    status: Option<&CretoClusterStatus>,
+) -> Result<Option<String>, SpecError> {
+    let recorded = status.filter(|status| placement::is_recorded(status));
+    let accepted = recorded.and_then(|status| status.accepted_affinities.as_ref());
+    let Some((component, message)) = placement::keep_accepted(spec, accepted) else {
+        return Ok(None);
+    };
+
+    let error = SpecError::Affinity(component.into(), message);
+    if recorded.is_none() {
+        return Err(error);
+    }
+    Ok(Some(format!("{error}; until then, those pods keep their last valid affinity")))
+}
+
 /// Returns the effective spec, without any use of a generated key that is not saved yet.
 fn without_pending_key(resolved: &Resolved) -> CretoClusterSpec {
     let mut spec = resolved.effective.clone();
-    let Some(backup) = spec.backup.as_mut().filter(|_| resolved.key_is_pending) else {
+    if !resolved.key_is_pending {
         return spec;
-    };
+    }
+    let Some(backup) = spec.backup.as_mut() else { return spec };
 
     if resolved.safeguards.backups == Some(BackupEncryption::Unencrypted) {
         // The backups go on as they were, because a gap in them would be worse.
@@ -573,7 +666,8 @@ fn external_validators(
         let is_pod = name.starts_with(&format!("{}-", names.cluster));
         let is_new =
             |key: &PublicKey| machines.iter().all(|other| other.name != *name && other.key != *key);
-        let Some((key, proof)) = proven.filter(|(key, _)| !is_pod && is_new(key)) else {
+        let accepted = proven.filter(|(key, _)| !is_pod && is_new(key));
+        let Some((key, proof)) = accepted else {
             return Err(SpecError::External { name: name.clone(), chain });
         };
         machines.push(GenesisMember { name: name.clone(), key, proof });

@@ -45,8 +45,9 @@ pub(crate) fn keep_accepted(
 
 /// Returns true if the status shows which affinities are in use.
 ///
-/// It does not before the bootstrap, or if an operator of 0.5, which records none, has rejected the
-/// spec since its last valid version.
+/// Before the bootstrap, none are in use. After it, an absent `acceptedAffinities` normally means
+/// that the spec has none. But an operator of 0.5 records none, so if it has rejected the spec as
+/// invalid, the affinities of the last valid spec are unknown.
 pub(crate) fn is_recorded(status: &CretoClusterStatus) -> bool {
     let mut ready = status.conditions.iter().filter(|condition| condition.type_ == READY);
     let is_rejected = ready.any(|ready| ready.reason == "InvalidSpec");

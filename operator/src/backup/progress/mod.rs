@@ -188,7 +188,8 @@ pub fn next(uploads: &[Upload]) -> Next {
         Run::Succeeded(result) => result,
     };
     let Ok(created) = serde_json::from_str::<CreateOutput>(result) else {
-        // Its uploads are in the bucket, so the next attempt has little to do.
+        // The result was lost with the pod. What the pod uploaded is in the bucket, so the next
+        // attempt has little to do.
         return retry_or_fail("its pod is gone, and with it the id of the backup");
     };
 
@@ -226,7 +227,9 @@ pub fn failures(uploads: &[Upload]) -> Vec<BackupFailure> {
     failed.collect()
 }
 
-/// Returns the newest checkpoint that at least `w` nodes have reached. Of any `w`, one is honest.
+/// Returns the newest checkpoint that at least `w` nodes report as `stable`, that is, as signed.
+///
+/// `w` is the size of a weak quorum: so many nodes that at least one of them is honest.
 #[must_use]
 pub fn checkpoint(nodes: &[(SocketAddr, NodeStatus)], w: usize) -> i64 {
     let known = believed(nodes.iter().map(|(_, status)| status.stable), w);
@@ -251,8 +254,10 @@ pub fn require_sequence(run: Run, reaches: i64) -> Run {
     run
 }
 
-/// Returns the nodes that a backup may read. One that still backfills old records is the last
-/// resort, except that without a quorum it may have the newest records.
+/// Returns the nodes that a backup may read.
+///
+/// A node that still backfills (fetches old records that it lacks) is left out, unless all do.
+/// Without a quorum it is included, because it may be the only one with the newest records.
 pub(super) fn sources(
     nodes: &[(SocketAddr, NodeStatus)],
     has_quorum: bool,
@@ -300,6 +305,7 @@ pub fn choose(
                     upload.node == status.name && matches!(upload.check, Some(Run::Succeeded(_)))
                 });
 
+            // Tuples compare from the left, so each criterion only breaks the ties of those before.
             let priority = (has_records, !is_read, !was_tried);
             (
                 priority,

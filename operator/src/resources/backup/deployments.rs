@@ -143,12 +143,16 @@ pub(crate) fn archiver(
             spec.anchoring.iter().flat_map(anchoring_variables).chain(expiry.iter().cloned()),
         );
         container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
-        // Admission policies may require both probes.
+        // Admission policies may require both probes. The numbers are the period and the timeout in
+        // seconds, and the failure threshold.
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
         container.readiness_probe = Some(probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
 
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
+
+        // `abandonedDestinations` lists earlier buckets whose history is not to be copied. The
+        // archiver hears of it only while there is no `source` that it still has to copy.
         let abandons =
             cluster.spec.backup.iter().any(|backup| !backup.abandoned_destinations.is_empty());
         if abandons && source.is_none() {
@@ -163,8 +167,9 @@ pub(crate) fn archiver(
     }
 
     let metadata = || metadata::owned(cluster, &name, selector.clone());
-    // Two archivers do no harm, so a rollout starts the new pod first.
-    let deployment = deployment(metadata(), &selector, i32::from(!cluster.hibernates()), template);
+    // Two archivers do no harm, so the default rollout, which starts the new pod first, is safe.
+    let replicas = if cluster.hibernates() { 0 } else { 1 };
+    let deployment = deployment(metadata(), &selector, replicas, template);
 
     // The gateway reads the anchors and the successors through this Service.
     let service = (spec.anchoring.is_some() || cluster.fences()).then(|| {

@@ -110,7 +110,8 @@ pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
     variables
 }
 
-/// Returns the keys for the Job with which a standby checks its bucket.
+/// Returns the keys for the Job with which a standby, a cluster that waits for a restore, checks
+/// its bucket.
 ///
 /// The Job also runs without them, and then reports what it could not check.
 pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
@@ -139,9 +140,11 @@ pub(crate) fn attach_write_probe(
     let destination = &backup.destination;
     let Some(pod) = &mut template.spec else { return };
 
-    if destination.service_account_name != source.service_account_name
-        && destination.store().credentials_secret.is_none()
-    {
+    // The pod runs under the source's ServiceAccount. Without a Secret, the ServiceAccount is all
+    // that gives access to the destination.
+    let has_other_account = destination.service_account_name != source.service_account_name;
+    let relies_on_account = destination.store().credentials_secret.is_none();
+    if has_other_account && relies_on_account {
         let reason = "it needs another ServiceAccount than the source";
         for container in &mut pod.containers {
             container.env.get_or_insert_default().push(variable(UNTESTED, reason));
@@ -152,6 +155,7 @@ pub(crate) fn attach_write_probe(
     let mut added = vec![variable("CRETO_RESTORE_TEST_WRITE", "true")];
     let mut mount = None;
     if destination != source {
+        // Pass the settings of the second bucket under the prefix `CRETO_TO_`.
         let keyless = Destination { encryption_secret: None, ..destination.clone() };
         for mut setting in variables(names, &keyless, "", &backup.env) {
             // A missing Secret must fail the test, and not keep the restore from starting.

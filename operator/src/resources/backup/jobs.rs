@@ -71,6 +71,12 @@ pub const SEARCHES: &str = "cretoai.io/searches";
 pub(crate) const PRUNE: &str = "--prune";
 /// The maximum length of a label value. The pods of a Job carry its name in a label.
 const MAX_NAME_LENGTH: usize = 63;
+/// The `backoffLimit` of an upload and of a search.
+const NO_RETRIES: i32 = 0;
+/// The `backoffLimit` of a verification.
+const VERIFY_RETRIES: i32 = 2;
+/// The `backoffLimit` of a restore.
+const RESTORE_RETRIES: i32 = 3;
 /// How long a finished Job is kept for inspection.
 const TTL_SECONDS: i32 = 24 * 3600;
 /// The default of `spec.backup.rereadWithinDays`.
@@ -234,7 +240,8 @@ pub(crate) fn resources(cluster: &Cluster, cpu: &str, memory: &str) -> ResourceR
     }
 
     let limits = &cluster.spec.resources.limits;
-    // The API server refuses a request above its limit. Without one, the limit is requested.
+    // The API server rejects a request above its limit, so such a request is left out. Kubernetes
+    // then requests the limit.
     let fits = |(name, request): &(&str, &str)| {
         limits.get(*name).is_none_or(|limit| thousandths(&limit.0) >= thousandths(request))
     };
@@ -327,7 +334,8 @@ impl<'a> JobBuilder<'a> {
             format!("--reader=/etc/key/{SEED_KEY}"),
         ];
 
-        let mut job = self.job(&name, arguments, 0, Some(&name));
+        // After a failure, the operator starts the next attempt, which may read another node.
+        let mut job = self.job(&name, arguments, NO_RETRIES, Some(&name));
         if self.cluster.limits_records() && self.cluster.requires_archived() {
             set_env(&mut job, "CRETO_BACKUP_REQUIRE_ARCHIVED", "true");
         }
@@ -398,14 +406,15 @@ impl<'a> JobBuilder<'a> {
         arguments.extend_from_slice(target);
 
         let name = restore_name(self.name);
-        let mut job = self.job(&name, arguments, 3, Some(&name));
+        let mut job = self.job(&name, arguments, RESTORE_RETRIES, Some(&name));
         job.annotations_mut().insert(RESTORES.into(), self.restores(target));
         set_env(&mut job, "CRETO_RESTORE_CLUSTER", &self.cluster.names.chain());
         for (name, value) in self.restore_variables() {
             set_env(&mut job, name, &value);
         }
 
-        // A restore drill has no destination of its own to test.
+        // Test that the restored cluster can write its own backups. A drill, which has no
+        // `spec.backup`, has no destination to test.
         if let Some((spec, backup)) = job.spec.as_mut().zip(self.cluster.spec.backup.as_ref()) {
             attach_write_probe(&mut spec.template, &self.cluster.names, self.destination, backup);
         }
@@ -420,14 +429,15 @@ impl<'a> JobBuilder<'a> {
         arguments.extend(except.map(|chain| format!("--except={chain}")));
         let mut inputs = format!("{} {}", self.image, arguments.join(" "));
 
-        let mut job = self.job(self.name, arguments, 0, None);
-        match self.cluster.spec.backup.as_ref().filter(|_| self.cluster.is_standby()) {
-            Some(backup) => {
+        let mut job = self.job(self.name, arguments, NO_RETRIES, None);
+        match &self.cluster.spec.backup {
+            // A standby, which waits for a restore, also checks the bucket with its keys.
+            Some(backup) if self.cluster.is_standby() => {
                 let keys = standby_variables(&self.cluster.names, backup);
                 inputs += &format!(" {}", crate::resources::short_hash(&json!(keys).to_string()));
                 extend_env(&mut job, &keys);
             }
-            None => set_env(&mut job, "CRETO_LEDGERS_LIST_ONLY", "true"),
+            _ => set_env(&mut job, "CRETO_LEDGERS_LIST_ONLY", "true"),
         }
         job.metadata.annotations.get_or_insert_default().insert(SEARCHES.into(), inputs);
         self.with_revision(job)
@@ -462,7 +472,7 @@ impl<'a> JobBuilder<'a> {
         arguments.push(id.to_owned());
 
         // A verification is safe to repeat, so the Job controller may retry it.
-        let mut job = self.job(&verify_name(self.name, number), arguments, 2, None);
+        let mut job = self.job(&verify_name(self.name, number), arguments, VERIFY_RETRIES, None);
 
         let backup = self.cluster.spec.backup.as_ref();
         let limit = backup.and_then(|backup| backup.reread_limit_mb).unwrap_or(REREAD_LIMIT_MB);
@@ -523,6 +533,7 @@ impl<'a> JobBuilder<'a> {
 
         let mut env = variables(&self.cluster.names, destination, self.chain_id, extra);
         if self.cluster.spec.backup.is_some() {
+            // The list of the gateway's clients is backed up too. The pod starts without it.
             let mut volume = secret_volume("clients", &list_secret(&self.cluster.names.cluster));
             volume.secret.iter_mut().for_each(|secret| secret.optional = Some(true));
             volumes.push(volume);

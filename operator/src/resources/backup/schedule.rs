@@ -53,8 +53,9 @@ pub(crate) fn key(cluster: &Cluster) -> Key {
 pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desired> {
     let backup = cluster.spec.backup.as_ref();
     let schedule = backup.and_then(|backup| Some((backup, backup.schedule.as_deref()?)));
-    // A standby has nothing to back up, and its first backup must not count as long overdue.
-    let schedule = schedule.filter(|_| !cluster.is_standby());
+    // A standby, which waits for a restore, gets no CronJob. It has nothing to back up, and `due`
+    // counts from the creation of the CronJob, so its first backup would seem long overdue.
+    let schedule = if cluster.is_standby() { None } else { schedule };
 
     let name = name(cluster);
     let names = &cluster.names;
@@ -138,7 +139,9 @@ pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
         Timestamp::from_second(OFFSETS.filter_map(in_zone).max()?).ok()
     };
 
-    started.filter(|started| *started > since).into_iter().chain(next()).min()
+    // `next` is the latest that any time zone allows. A run that has started may be earlier.
+    let started_since = started.filter(|started| *started > since);
+    started_since.into_iter().chain(next()).min()
 }
 
 /// Lets the backup pods reach the nodes' control port, as another policy does for the operator.
