@@ -4,9 +4,9 @@
 //! The genesis is the document that starts a chain, and the admin key signs it. A recovery file
 //! holds a cluster's spec and Secrets, encrypted with a passphrase.
 //!
-//! Invariant: nothing of it is deleted until its writes have stopped, the bucket is verified to
-//! have all its records, and its keys are in a recovery file. The genesis is deleted first, so a
-//! repeated run can tell that those steps are done.
+//! Invariant: nothing of that chain is deleted until its writes have stopped, the bucket is
+//! verified to have all its records, and its keys are in a recovery file. The genesis is deleted
+//! first, so a repeated run can tell that those steps are done.
 
 use super::{
     WriteOptions,
@@ -190,7 +190,9 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
         unrelated.retain(|other| *other != chain);
         let request = Request { id: LATEST.into(), unrelated, ..Request::default() };
         let outcome = run_preflight(async || reader.repository(chain), &request, |_| ()).await?;
-        outcome.approved()?.1.prove(1, |_| ()).await
+        let preflight = outcome.approved()?.1;
+        let first_record = 1;
+        preflight.prove(first_record, |_| ()).await
     };
 
     let verified = Box::pin(replay).await.map_err(|error| error.to_string())?;
@@ -256,8 +258,9 @@ pub(super) async fn retire(
     if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
         let secure = async {
             let stopped = drain(scope, write_options, cluster).await?;
-            let end = (!has_no_events(&stopped)).then(|| confirmed_end(&stopped, chain));
-            let end = end.transpose()?;
+            // A chain that never accepted a write has no backup to verify.
+            let end =
+                if has_no_events(&stopped) { None } else { Some(confirmed_end(&stopped, chain)?) };
             let file = RecoveryFile::collect(scope, stopped).await?;
             if let Some(sequence) = end {
                 verify(&file, sequence, proxy).await.map_err(|reason| {
@@ -265,7 +268,8 @@ pub(super) async fn retire(
                     failed(format!("{what}: its backup does not verify: {reason}"))
                 })?;
             }
-            file.write(&saved, passphrase, true)
+            let may_replace_file = true;
+            file.write(&saved, passphrase, may_replace_file)
         };
         secure.await.inspect_err(|_| {
             eprintln!(
@@ -277,6 +281,7 @@ pub(super) async fn retire(
         })?;
         delete(scope, write_options, &genesis).await?;
     } else if !saved.exists() {
+        // A run writes `saved` before it deletes the genesis, so no earlier run secured the chain.
         return Err(failed(format!(
             "ConfigMap {genesis} is missing, so chain {chain} cannot be saved; see `kubectl creto \
              status {name}`"
@@ -301,6 +306,12 @@ pub(super) async fn retire(
         eprintln!("Chain {chain} never accepted a write, so it has no backup.");
         return Ok(());
     }
+    print_how_to_read(cluster, chain, &saved);
+    Ok(())
+}
+
+/// Tells the user how to read the events of the retired `chain`, whose keys are in `saved`.
+fn print_how_to_read(cluster: &CretoCluster, chain: &str, saved: &Path) {
     let store = cluster.spec.backup.as_ref().map(|backup| backup.destination.store());
     let store = store.unwrap_or_default();
     let flags = [("prefix", store.prefix), ("endpoint", store.endpoint)];
@@ -311,11 +322,10 @@ pub(super) async fn retire(
         "Chain {chain} stays in the bucket. Its keys are in {0}, under the same passphrase.\n\
          To read its events, export CRETO_BACKUP_KEY from `age --decrypt {0}`, and run:\n  \
          cretoai-backup extract --chain-id {chain} --bucket {1}{2} --topic TOPIC --file FILE",
-        shell_path(&saved),
+        shell_path(saved),
         shell_word(&store.bucket),
         String::from_iter(flags)
     );
-    Ok(())
 }
 
 #[cfg(test)]

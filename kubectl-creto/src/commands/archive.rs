@@ -106,11 +106,15 @@ async fn check_standby(
     let mut ledgers = vec!["ledgers".into(), "--check".into()];
     ledgers.push(format!("--cluster={}/{name}", scope.namespace));
     ledgers.extend(abandoned.map(|chain| format!("--except={chain}")));
-    let replayed = standby.chain_id.as_ref().filter(|_| standby.key_missing != Some(true));
-    let replay = replayed
-        .map(|chain| vec!["check".into(), "--read-only".into(), format!("--chain-id={chain}")]);
 
-    for arguments in [ledgers].into_iter().chain(replay.filter(|_| !is_quick)) {
+    let lacks_key = standby.key_missing == Some(true);
+    let replayable_chain = if lacks_key { None } else { standby.chain_id.as_ref() };
+    let mut runs: Vec<Vec<String>> = vec![ledgers];
+    if !is_quick && let Some(chain) = replayable_chain {
+        runs.push(vec!["check".into(), "--read-only".into(), format!("--chain-id={chain}")]);
+    }
+
+    for arguments in runs {
         let (code, output) =
             temporary_pod::run(scope, pod(&name, template.clone(), arguments)).await?;
         crate::print(&output)?;
@@ -125,7 +129,7 @@ async fn check_standby(
         return Err(Error::Check(problem.into()));
     }
 
-    if replayed.is_none() && !is_quick {
+    if replayable_chain.is_none() && !is_quick {
         let problem = "no record was replayed, because the standby's last check read none; give the \
                        standby its backup key, or check only the listing with --quick";
         return Err(Error::Check(problem.into()));
@@ -162,7 +166,8 @@ pub async fn repair(scope: &Scope, args: &Repair) -> Result<(), Error> {
     }
 
     let repaired = run(scope, &cluster, arguments).await;
-    // Only the archiver knows its settings, so this decision comes from its status.
+    // The cutoff is the point up to which the bucket's records have expired. Only the archiver
+    // knows whether its settings would now keep some, so a plain repair adds that from the status.
     if is_decision || !disputes_cutoff(&cluster) {
         return repaired;
     }

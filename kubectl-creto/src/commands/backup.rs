@@ -72,7 +72,8 @@ async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), 
         let phase = status.phase.unwrap_or_else(|| "Pending".into());
         // Progress messages change all the time; only causes and warnings are printed.
         let is_notable = status.blocked_since.is_some() || phase == "Completed";
-        let state = match status.message.as_ref().filter(|_| is_notable) {
+        let notable_message = if is_notable { status.message.clone() } else { None };
+        let state = match &notable_message {
             Some(reason) => format!("{name} is {phase}: {reason}"),
             None => format!("{name} is {phase}"),
         };
@@ -89,7 +90,7 @@ async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), 
             }
             _ if Instant::now() >= deadline => {
                 let name = name.to_owned();
-                return Err(match status.message.filter(|_| is_notable) {
+                return Err(match notable_message {
                     Some(reason) => Error::BackupBlocked { name, why: reason },
                     None => Error::BackupStillRunning { name, phase },
                 });

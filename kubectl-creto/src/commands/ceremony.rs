@@ -4,7 +4,8 @@
 //! Each owner has a CretoCluster and an admin key, which signs the genesis that starts the chain
 //! and each later change of its members. The operators never contact each other. This command
 //! copies their offers and signatures between a directory that the owners share and the ConfigMap
-//! in which this owner's operator reads and writes them.
+//! in which this owner's operator reads and writes them. That exchange is the ceremony. An offer is
+//! the file with which an owner introduces itself and its admin key.
 //!
 //! Invariant: only the genesis and this owner's own files leave the cluster. They hold no secret.
 
@@ -78,7 +79,8 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
     let write_options = args.write_options;
     let parameters = write_options.patch();
     let cluster = scope.cluster(name).await?;
-    if cluster.spec.owners().is_none() {
+    let has_one_owner = cluster.spec.owners().is_none();
+    if has_one_owner {
         return Err(Error::OneOwner(name.clone()));
     }
 
@@ -88,6 +90,7 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
         let api = scope.api::<CretoCluster>();
         let patched = api.patch(name, &parameters, &patch);
         let patched = limited("setting spec.members", patched).await?;
+        // Give up these managed fields, so that a manifest can set them without a conflict.
         super::ownership::disown(scope, write_options, patched).await?;
     }
 
@@ -96,8 +99,9 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
     let found = limited(&format!("reading ConfigMap {map}"), api.get_opt(&map)).await?;
     let stored = found.and_then(|found| found.data).unwrap_or_default();
     let own = EXTENSIONS.map(|extension| format!("{name}{extension}"));
+    let own_offer = &own[0];
     let status = cluster.status.unwrap_or_default();
-    if !stored.contains_key(&own[0]) {
+    if !stored.contains_key(own_offer) {
         let reason = status
             .summary
             .map_or_else(|| "no operator has seen it".into(), |summary| summary.status);
@@ -109,11 +113,11 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
     // An offer under this name with another admin key is another owner's, and must not be
     // overwritten.
     let admins =
-        [&stored, &others].map(|files| files.get(&own[0]).and_then(|offer| admin_of(offer)));
+        [&stored, &others].map(|files| files.get(own_offer).and_then(|offer| admin_of(offer)));
     if let [Some(admin), Some(found)] = admins
         && admin != found
     {
-        return Err(Error::OtherOwner { name: name.clone(), path: args.directory.join(&own[0]) });
+        return Err(Error::OtherOwner { name: name.clone(), path: args.directory.join(own_offer) });
     }
 
     ours.retain(|file, _| own.contains(file));
@@ -125,9 +129,11 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
         }
         others.retain(|file, _| !file.ends_with(GENESIS));
     }
-    for (file, text) in ours.iter().filter(|_| !write_options.dry_run) {
-        let path = args.directory.join(file);
-        fs::write(&path, text).map_err(Error::file(path))?;
+    if !write_options.dry_run {
+        for (file, text) in &ours {
+            let path = args.directory.join(file);
+            fs::write(&path, text).map_err(Error::file(path))?;
+        }
     }
 
     others.retain(|file, _| !own.contains(file));

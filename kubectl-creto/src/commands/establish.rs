@@ -69,7 +69,9 @@ pub(super) fn request(
 ) -> Value {
     let bootstrap = merge_patch(&json!(live.spec.bootstrap), json!(new.spec.bootstrap));
     let mut spec = json!({ "bootstrap": bootstrap });
-    if live.spec.backup.clone().is_some_and(|mut backup| backup.take_over_anchors(None)) {
+    let has_witnesses =
+        live.spec.backup.as_ref().is_some_and(|backup| backup.anchoring().is_some());
+    if has_witnesses {
         let anchoring = json!({ "anchoring": { "takeOverFrom": take_over_from } });
         spec["backup"] = json!({ "continuous": anchoring });
     }
@@ -128,6 +130,7 @@ pub(super) async fn establish(
 
     for _ in 0..ATTEMPTS {
         let (cluster, verb) = match limited("reading the CretoCluster", api.get_opt(&name)).await? {
+            // An earlier CretoCluster is still going away, so wait until the name is free.
             Some(live)
                 if live.metadata.deletion_timestamp.is_some()
                     || (live.uid().is_some() && live.uid() == args.predecessor) =>
@@ -151,6 +154,7 @@ pub(super) async fn establish(
         };
 
         if !write_options.dry_run {
+            // Pass the spec's managed fields to the manifest, so that its next apply succeeds.
             hand_over(scope, write_options, cluster, args.manager).await?;
         }
         return Ok(verb);
@@ -166,7 +170,7 @@ pub(super) fn without_drain(live: &CretoCluster) -> CretoCluster {
             && owns(entry, "/f:spec/f:backup/f:continuous/f:disabled")
     });
 
-    if let Some(backup) = cluster.spec.backup.as_mut().filter(|_| added_archiver) {
+    if added_archiver && let Some(backup) = &mut cluster.spec.backup {
         backup.continuous.get_or_insert_default().disabled = Some(true);
     }
     cluster.spec.hibernate = false;

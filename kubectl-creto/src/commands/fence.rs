@@ -24,8 +24,11 @@ pub(super) async fn question(
     effective: &CretoClusterSpec,
     repository: &Repository,
 ) -> Result<Option<String>, Error> {
-    let backup = effective.backup.as_ref().filter(|_| effective.api.is_some());
-    let archiver = backup.and_then(|backup| backup.continuous.as_ref());
+    // Only a gateway enforces the fence.
+    if effective.api.is_none() {
+        return Ok(None);
+    }
+    let archiver = effective.backup.as_ref().and_then(|backup| backup.continuous.as_ref());
     let Some(archiver) = archiver.filter(|archiver| archiver.fence == Some(true)) else {
         return Ok(None);
     };

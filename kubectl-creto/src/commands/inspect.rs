@@ -1,5 +1,5 @@
 //! Checks a restore against the bucket before anything is created. The restore's Job repeats the
-//! same preflight in the cluster.
+//! same check, the preflight, in the cluster. A timeline is the index of a backup's records.
 //!
 //! A restore starts a new chain from a checkpoint of a backup. The final records after the last
 //! checkpoint are the tail, whose events have to be resubmitted to the new chain.
@@ -27,7 +27,8 @@ pub(super) struct Inspection {
     pub(super) bytes: u64,
     /// The warnings that the user has to confirm.
     pub(super) questions: Vec<String>,
-    /// Whether the Job may find a later chain, which it leaves out only for a newer request.
+    /// Whether the Job may find a later chain. It leaves that out only if the request's
+    /// `requested_at` is after that chain's backups.
     pub(super) has_later_chain: bool,
     /// Whether the nodes get a tail.
     pub(super) has_tail: bool,
@@ -90,13 +91,14 @@ pub(super) async fn inspect(
     resubmit: &str,
 ) -> Result<Inspection, BackupError> {
     let unchecked = |reason: String| BackupError::outage("opening", "it".into(), reason);
-    let Some(chain) = parse_hash(recovery.chain_id.as_ref()).filter(|_| recovery.id.is_some())
-    else {
+    let (Some(chain), Some(_)) = (parse_hash(recovery.chain_id.as_ref()), &recovery.id) else {
         return Err(unchecked("the backup has no valid chain ID".into()));
     };
     reader.repository(chain).map_err(|error| unchecked(error.to_string()))?;
 
     let request = request(recovery, spec, base)?;
+    // Contents that cannot be read are normally a warning, and the Job tries again. They are an
+    // error for a replica, a request that needs the whole history, and after --wait.
     let is_strict =
         request.intent.is_replica || request.needs_whole_history() || !request.wait.is_zero();
     let on_wait = |missing: &str| eprintln!("waiting: {missing}");
@@ -124,6 +126,14 @@ pub(super) async fn inspect(
     }
     abandoned.iter().for_each(|abandoned| eprintln!("warning: {abandoned}"));
 
+    let questions = print_or_collect(warnings);
+    let contents = preflight.ok().map(Box::new);
+    let has_tail = contents.as_ref().is_some_and(|preflight| preflight.has_tail());
+    Ok(Inspection { bytes, questions, has_later_chain, has_tail, contents })
+}
+
+/// Prints the `warnings` that need no confirmation, and returns the others as questions.
+fn print_or_collect(warnings: impl IntoIterator<Item = Warning>) -> Vec<String> {
     let mut questions = Vec::new();
     for Warning { code, message, needs_confirmation, .. } in warnings {
         let advice = match code {
@@ -140,10 +150,7 @@ pub(super) async fn inspect(
             eprintln!("warning: {message} [{code}]");
         }
     }
-
-    let contents = preflight.ok().map(Box::new);
-    let has_tail = contents.as_ref().is_some_and(|preflight| preflight.has_tail());
-    Ok(Inspection { bytes, questions, has_later_chain, has_tail, contents })
+    questions
 }
 
 /// Returns the bytes that each volume needs. It opens the backup's timeline again only if that of

@@ -75,11 +75,13 @@ fn wait_reason(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<Stri
         return Some("the operator has not seen the spec yet".into());
     };
 
+    // A replaced validator rejoins with a new key, so its old key shows that it has not yet.
     if let Some(old) = moved
         && status.members.iter().any(|member| member.key_fingerprint == old.key_fingerprint)
     {
         return Some(format!("{} has not rejoined yet", old.name));
     }
+    // A validator that is suspected of a fault may stop at any moment, so it counts as absent.
     if let Some(absent) =
         status_report(snapshot).members.iter().find(|member| !member.takes_part || member.suspected)
     {
@@ -165,7 +167,8 @@ async fn check_binding(
         json!(limited("reading the StatefulSet", scope.api::<StatefulSet>().get(&name)).await?);
     let template = &set["spec"]["volumeClaimTemplates"][0];
     let image = cluster.status.as_ref().and_then(|status| status.image.as_ref());
-    let Some(image) = image.filter(|_| template["spec"]["storageClassName"] == class) else {
+    let creates_target_class = template["spec"]["storageClassName"] == class;
+    let (Some(image), true) = (image, creates_target_class) else {
         return Err(Error::Migration(format!(
             "StatefulSet {name} does not create claims of class {class}; upgrade the operator"
         )));
@@ -237,7 +240,10 @@ pub async fn migrate_storage(scope: &Scope, args: &MigrateStorage) -> Result<(),
         check_binding(scope, &cluster, &class, write_options).await?;
     }
 
-    for pod in pods.iter().filter(|_| !write_options.dry_run) {
+    for pod in &pods {
+        if write_options.dry_run {
+            break;
+        }
         let find = |cluster| outdated(&cluster).into_iter().find(|member| member.name == *pod);
         let Some(member) = find(wait_until_settled(scope, args, &class, None).await?) else {
             continue;

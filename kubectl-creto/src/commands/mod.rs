@@ -148,7 +148,7 @@ async fn node(scope: &Scope, pod: &str) -> Result<(Pod, Snapshot, StatusReport),
         let labels = pod.labels();
         let is_node =
             labels.get("app.kubernetes.io/name").is_some_and(|name| name == "cretoai-node");
-        labels.get(CLUSTER).cloned().filter(|_| is_node)
+        if is_node { labels.get(CLUSTER).cloned() } else { None }
     };
     let found = found.and_then(|found| Some((cluster_of(&found)?, found)));
     let (cluster, found) = found

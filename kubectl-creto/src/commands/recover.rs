@@ -3,7 +3,8 @@
 //!
 //! A recovery file holds the spec and the Secrets of a cluster. Each restore starts a new chain
 //! that continues an earlier one, so one ledger can consist of several chains, and the bucket may
-//! have newer ones than the file names. A drill is a rehearsal, which restores a copy.
+//! have newer ones than the file names. A drill is a rehearsal, which restores a copy. A
+//! CretoCluster is waiting if it exists, but has not started a chain.
 //!
 //! Everything is checked before anything is created, apart from a pod that reads the bucket and
 //! what that needs. The restore request comes last, so a run that fails can be repeated. A
@@ -12,7 +13,10 @@
 
 use super::{
     accidental,
-    bucket_access::source::{Connector, Pods},
+    bucket_access::{
+        bucket::{Reader, Route},
+        source::{Connector, Pods},
+    },
     confirm, drill,
     establish::{Request, check_waiting, establish, without_drain},
     existing::{check_unchanged, create_missing, is_regenerated, write_secrets},
@@ -35,7 +39,7 @@ use cretoai_bucket::commands::{
     rollback::Family,
 };
 use cretoai_crds::{
-    Backup, Bootstrap, CretoCluster, Recovery,
+    Backup, Bootstrap, CretoCluster, CretoClusterSpec, Destination, Recovery,
     client_list::{LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
     recovery_file::ANNOTATION,
     safeguards::resolve,
@@ -132,15 +136,14 @@ fn from_file(
     }
 
     new.spec.replicas = args.replicas.unwrap_or(new.spec.replicas);
-    // Volumes may have grown since the file was saved.
+    // Volumes may have grown since the file was saved. So the saved size is kept only if it has a
+    // quarter to spare, and is otherwise replaced by the default for this backup.
+    let with_headroom = needed.saturating_add(needed / 4);
+    let may_need_less = false;
     new.spec.storage.size = match &args.storage_size {
         Some(size) => volume_size(Some(size.clone()), needed, is_partial),
-        None => volume_size(
-            Some(new.spec.storage.size.clone()),
-            needed.saturating_add(needed / 4),
-            false,
-        )
-        .or_else(|_| volume_size(None, needed, false)),
+        None => volume_size(Some(new.spec.storage.size.clone()), with_headroom, may_need_less)
+            .or_else(|_| volume_size(None, needed, may_need_less)),
     }
     .map_err(failed)?;
     Ok(new)
@@ -174,7 +177,9 @@ async fn existing(
     };
     live.spec = resolve(&live).portable;
 
-    if args.drill || (is_running(&live) && scope.namespace != file.namespace) {
+    // A drill needs a cluster of its own, and a copy in another namespace never replaces a chain.
+    let copy_would_replace_chain = is_running(&live) && scope.namespace != file.namespace;
+    if args.drill || copy_would_replace_chain {
         return Err(failed(format!("CretoCluster {name} exists; delete it, or pass another -n")));
     }
     if args.replicas.is_some() || args.storage_size.is_some() {
@@ -244,12 +249,14 @@ async fn recover_with(
         )));
     }
 
-    // Decide which Secrets and ConfigMaps of the namespace stay.
+    // Decide which Secrets of the namespace stay. Those that the operator has generated since the
+    // disaster give way to the saved ones.
     let live = live_secrets(scope, &file, &[]).await?;
     // The cluster is read after the Secrets, so it is found if it has caused any of them.
     let existing = existing(scope, args, &file).await?;
+    let existing = existing.as_ref();
     let is_replaced = |secret: &Secret| {
-        !args.keep_secrets && existing.iter().any(|cluster| is_regenerated(secret, cluster))
+        !args.keep_secrets && existing.is_some_and(|cluster| is_regenerated(secret, cluster))
     };
     let (regenerated, mut kept): (Vec<_>, Vec<_>) = live.into_iter().partition(is_replaced);
     if !args.keep_secrets {
@@ -257,94 +264,48 @@ async fn recover_with(
         check_unchanged(&kept, &file.secrets, seed).map_err(failed)?;
     }
 
-    let mut config_maps = Vec::new();
-    for saved in &file.config_maps {
-        let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
-        config_maps.push(live.unwrap_or_else(|| saved.clone()));
-    }
-
-    // Choose the bucket, and find the chains of the ledger in it.
-    let saved =
-        file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
-    let mut flags = args.location.over(&saved);
-    let credentials = flags.as_mut().map(|flags| secret(args, &name, flags));
-    let credentials = credentials.transpose().map_err(failed)?.flatten();
-    let mut secrets = [&kept[..], &file.secrets, &regenerated].concat();
-    // Without a Secret of that name, the reader takes the same credentials from the environment.
-    secrets.retain(|secret| credentials.iter().all(|new| new.name_any() != secret.name_any()));
-
-    let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
-    let waiting = existing.iter().filter(|cluster| !is_running(cluster));
-    let waiting = waiting.flat_map(|cluster| &cluster.spec.backup).next();
-    let is_standby = waiting.is_some_and(|backup| backup.standby.is_some());
-    let waiting = waiting.map(|backup| &backup.destination);
-
-    let mut connector = Connector::new(scope, args.connect_options(), spec, pods);
-    connector.secrets = secrets;
-    connector.config_maps = config_maps;
-    connector.service_accounts.clone_from(&file.service_accounts);
-    connector.credentials.clone_from(&credentials);
-    let saved_chain = file.chain_id.parse().map_err(failed)?;
-    let (destination, reader) = connector.choose((&saved, saved_chain), flags, waiting).await?;
-
-    // In a failback, the file's own destination has become the replica.
-    let is_replica = is_standby || destination.location() != saved.location();
-    let route = connector.route;
+    let secrets_by_priority = [&kept[..], &file.secrets, &regenerated].concat();
+    let source = open_source(scope, args, &file, existing, secrets_by_priority, pods).await?;
+    let reader = &source.reader;
     let family = reader.family().await.map_err(failed)?;
-    let [mut chains, claimed] = lineage(&family, &file, scope)?;
+    let [authentic, claimed] = lineage(&family, &file, scope)?;
     let named = args.named_chain().and_then(|id| id.parse::<Hash>().ok());
 
-    // A client list authenticates itself, so a rollback does not undo a revocation.
-    let with_lists = [&chains[..], named.as_slice(), &claimed].concat();
+    // Update the file's settings from the bucket. A client list authenticates itself, so those of
+    // all chains are read, and a rollback does not undo a revocation.
+    let with_lists = [&authentic[..], named.as_slice(), &claimed].concat();
     let saved_secrets = Vec::from_iter(file.secrets.iter().map(Secret::name_any));
     let from_file_only = args.clients_from_file;
-    let stored = settings::update(&mut file, &reader, &with_lists, &kept, from_file_only).await?;
-    stored.check_rules(existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec))?;
+    let stored = settings::update(&mut file, reader, &with_lists, &kept, from_file_only).await?;
+    stored.check_rules(deciding_spec(existing, &file))?;
     let added = live_secrets(scope, &file, &saved_secrets).await?;
     kept.extend(added.into_iter().filter(|secret| !is_replaced(secret)));
     if !args.keep_secrets {
         check_callers(&file, &kept)?;
     }
 
-    // Choose the chain to restore.
-    let backup = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).backup.as_ref();
-    let abandoned = backup.iter().flat_map(|backup| &backup.abandoned_chains);
-    let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
-    let mut candidates = chains.clone();
-    candidates.retain(|chain| !abandoned.contains(chain));
-    let newest = match named.filter(|id| !chains.contains(id)) {
-        Some(unknown) => {
-            chains.push(unknown);
-            unknown
-        }
-        None => {
-            let newest = newest_chain(&family, &candidates, named).await?;
-            newest.or(candidates.last().or(chains.last()).copied()).unwrap_or(Hash::ZERO)
-        }
-    };
-    let chain = named.unwrap_or(newest);
+    let spec = deciding_spec(existing, &file);
+    let chains = choose_chains(&family, spec, authentic, claimed, named).await?;
+    let chain = chains.restored;
     // A copy must take neither the anchor log nor the address of the original.
     let is_copy = args.drill || scope.namespace != file.namespace;
-    let replaced = (!is_copy).then(|| newest.to_string());
-    chains.extend(claimed);
+    let take_over_from = if is_copy { None } else { Some(chains.newest.to_string()) };
 
-    let running = existing.as_ref().filter(|cluster| is_running(cluster));
-    let own: Vec<String> = chains.iter().map(Hash::to_string).collect();
-    let location = destination.location();
-    let source_service_account = destination.service_account_name.clone();
+    // A cluster that runs is replaced only if its chain is accidental: it started empty in place
+    // of the lost ledger. `accident` has that chain's ID, and the question that confirms this.
+    let running = existing.filter(|cluster| is_running(cluster));
+    let location = source.destination.location();
     let accident = running
-        .map(|cluster| accidental::check(cluster, &own, (&location, is_copy)))
+        .map(|cluster| accidental::check(cluster, &chains.of_ledger, (&location, is_copy)))
         .transpose()?;
 
-    // Build the restore request, and check it against the bucket.
-    let mut recovery = recovery(args, None, Some(&destination))?;
-    recovery.chain_id = Some(chain.to_string());
-    recovery.destination = Some(destination);
-    recovery.requested_at.take_if(|_| !args.rolls_back());
+    let recovery = restore_request(args, &source.destination, chain)?;
     eprintln!("restoring chain {chain}");
-    let mut spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec).clone();
-    // The Job of a drill gets none of these settings.
-    spec.backup.take_if(|_| args.drill);
+    let mut job_spec = spec.clone();
+    if args.drill {
+        // The copy of a drill has no spec.backup, so its Job does not see those settings either.
+        job_spec.backup = None;
+    }
     let mut request = args.request(Intent {
         form: Form::RecoveryFile,
         rolls_back: args.rolls_back(),
@@ -352,16 +313,19 @@ async fn recover_with(
         accepts_old_clients: args.clients_from_file || !std::io::stdin().is_terminal(),
         names_chain: named.is_some(),
         is_copy,
-        is_replica,
+        is_replica: source.is_replica,
     });
+    // The check lets the restore leave out waived chains. A drill waives the abandoned ones, which
+    // its `job_spec` no longer lists.
     request.waived.extend(accident.iter().filter_map(|(chain, _)| chain.parse::<Hash>().ok()));
-    request.waived.extend(abandoned.iter().filter(|_| args.drill));
+    if args.drill {
+        request.waived.extend(&chains.abandoned);
+    }
     let resubmit = format!("kubectl creto resubmit {name}{}", scope.flags());
     let Inspection { bytes: needed, mut questions, has_later_chain, has_tail, .. } =
-        inspect(&reader, &recovery, &spec, request, &resubmit).await.map_err(failed)?;
+        inspect(reader, &recovery, &job_spec, request, &resubmit).await.map_err(failed)?;
 
-    let overrules = running.is_some() || !abandoned.is_empty() || has_later_chain;
-    let (mut new, manifest) = match &existing {
+    let (mut new, manifest) = match existing {
         Some(live) => {
             eprintln!("CretoCluster {name} exists, so its spec decides, and not the stored one");
             (from_live(live, recovery, needed)?, Manifest::of(live))
@@ -371,89 +335,48 @@ async fn recover_with(
             (from_file(args, &file, recovery, (needed, is_copy))?, manifest)
         }
     };
-
-    if let Some(backup) = &mut new.spec.backup
-        && backup.take_over_anchors(replaced.clone())
-        && let Some(chain) = &replaced
-    {
-        eprintln!("{}", describe_anchoring(backup, file.spec.backup.as_ref(), chain, is_replica));
-    }
-    if let Some(backup) = &new.spec.backup
-        && backup.destination.service_account_name != source_service_account
-        && backup.destination.store().credentials_secret.is_none()
-    {
-        eprintln!(
-            "warning: no write to the destination is tested, because it needs another \
-             ServiceAccount than the source; check that the first backup succeeds"
-        );
+    if let Some(backup) = &mut new.spec.backup {
+        prepare_backup(backup, &file, &source, take_over_from.as_deref());
     }
     check_reader(&new.spec.effective(&name)).map_err(failed)?;
 
     // Ask all questions at once, before anything is changed.
-    let waiting = existing.as_ref().map(|cluster| &cluster.spec);
-    questions.extend(stored.question(&name, &file.spec, waiting));
-    // A switchover has stopped the old chain, and a copy has another name.
-    if !is_copy && args.end.is_none() && !args.yes && !write_options.dry_run {
-        let repository = reader.repository(newest).map_err(failed)?;
+    questions.extend(stored.question(&name, &file.spec, existing.map(|cluster| &cluster.spec)));
+    // The restored chain makes the old one refuse writes, if that still runs. A switchover (--end)
+    // has stopped the old chain, and a copy has another name.
+    let may_fence_old_chain = !is_copy && args.end.is_none();
+    let prompts_user = !args.yes && !write_options.dry_run;
+    if may_fence_old_chain && prompts_user {
+        let repository = reader.repository(chains.newest).map_err(failed)?;
         questions.extend(fence::question(scope, &file.spec.effective(&name), &repository).await?);
     }
     questions.extend(accident.iter().map(|(_, question)| question.clone()));
-    if !questions.is_empty() {
-        confirm(args.yes, write_options, &questions.join("\n"))?;
-        if args.yes || write_options.dry_run {
-            eprintln!("{}", questions.join("\n"));
-        }
-    }
+    confirm_all(args, &questions)?;
 
     if let Some((cluster, (chain, _))) = running.zip(accident.as_ref()) {
         if write_options.dry_run {
             return write_options.done(&format!("cretocluster/{name} replaced"), "");
         }
-        accidental::retire(
-            scope,
-            write_options,
-            (cluster, chain),
-            (path, passphrase),
-            route.as_ref(),
-        )
-        .await?;
+        // Save the accidental chain's records and keys, and then delete its volumes.
+        let route = source.route.as_ref();
+        accidental::retire(scope, write_options, (cluster, chain), (path, passphrase), route)
+            .await?;
     }
 
-    if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {
-        // The Job refuses to leave out a backup that is newer than the request.
+    // The Job leaves out another chain only if `requested_at` is later than that chain's backups.
+    // The time is set last, because retiring an accidental chain has just backed it up.
+    let leaves_out_chains = running.is_some() || !chains.abandoned.is_empty() || has_later_chain;
+    if leaves_out_chains && let Some(bootstrap) = &mut new.spec.bootstrap {
         let now = scope.now().await?.max(Timestamp::now()).as_second();
         bootstrap.recovery.requested_at = Timestamp::from_second(now + 1).ok().map(Time);
     }
 
-    // Write the saved objects, and the restore request last.
+    // Write the saved objects, and the restore request last. Only a dry run leaves the namespace
+    // missing, and the API server can then validate nothing in it.
     let mut verb = "created";
-    if prepare_namespace(scope, args.write_options, credentials).await? {
-        let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
-        let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
-        let service_accounts = file.service_accounts.iter_mut().map(|object| &mut object.metadata);
-        secrets
-            .chain(config_maps)
-            .chain(service_accounts)
-            .for_each(|metadata| new.spec.inherited_metadata.add_to(metadata));
-
-        write_secrets(scope, write_options, &mut file.secrets, (&kept, &Backup::key_ring(&name)))
-            .await?;
-        for config_map in &mut file.config_maps {
-            create_missing(scope, write_options, config_map).await?;
-        }
-        for service_account in &mut file.service_accounts {
-            create_missing(scope, write_options, service_account).await?;
-        }
-
-        if let Some(list) = stored.list.clone().filter(|_| !write_options.dry_run) {
-            // The gateway admits no client until the operator has rendered this list.
-            let list = ByteString(list.into());
-            let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
-            let api = scope.api::<Secret>();
-            let secret = list_secret(&name);
-            limited("writing the client list", api.patch(&secret, &write_options.patch(), &patch))
-                .await?;
-        }
+    let namespace_exists = prepare_namespace(scope, write_options, source.credentials).await?;
+    if namespace_exists {
+        write_saved_objects(scope, args, &mut file, &new.spec, &kept, &stored).await?;
 
         let Manifest { labels, annotations, manager } = manifest;
         *new.labels_mut() = labels;
@@ -466,27 +389,237 @@ async fn recover_with(
             new,
             stored: &stored,
             manager: manager.as_ref(),
-            take_over_from: replaced.as_deref(),
+            take_over_from: take_over_from.as_deref(),
             predecessor: running.and_then(ResourceExt::uid),
         };
+        // Create the CretoCluster, or add the restore request to a waiting one.
         verb = establish(scope, write_options, &request).await?;
     }
 
     if !args.drill {
-        // With --end, the restore was refused unless the bucket has every record of the chain.
-        if has_tail {
-            eprintln!("Once the cluster is ready, write the last events with `{resubmit}`.");
-        } else if args.end.is_none() {
-            eprintln!("Entries after the last restored record are lost, even acknowledged ones.");
-        }
-        eprintln!(
-            "Tell the auditor that a new chain continues chain {chain} from status.restored on, \
-             and hand over the new genesis from ConfigMap {name}-genesis."
-        );
+        print_next_steps(args, &name, chain, has_tail, &resubmit);
     }
     write_options.done(&format!("cretocluster/{name} {verb}"), &status_of(scope, &name))?;
     if args.drill && !write_options.dry_run {
         drill::evaluate(scope, args, &name, &reader.repository(chain).map_err(failed)?).await?;
     }
     Ok(())
+}
+
+/// Returns the spec that the restored cluster gets: that of an `existing` CretoCluster, which its
+/// manifest owns, or else the file's.
+fn deciding_spec<'a>(
+    existing: Option<&'a CretoCluster>,
+    file: &'a RecoveryFile,
+) -> &'a CretoClusterSpec {
+    existing.map_or(&file.spec, |cluster| &cluster.spec)
+}
+
+/// The bucket that the restore reads.
+struct Source {
+    destination: Destination,
+    reader: Reader,
+    /// The proxy pod, if this machine cannot read the bucket.
+    route: Option<Route>,
+    /// The Secret to create for --credentials-from-env.
+    credentials: Option<Secret>,
+    /// Whether the bucket is a replica of another region's, so that records may yet arrive.
+    is_replica: bool,
+}
+
+/// Chooses the bucket, and connects to it. Of two `secrets` with one name, the first counts.
+async fn open_source(
+    scope: &Scope,
+    args: &Restore,
+    file: &RecoveryFile,
+    existing: Option<&CretoCluster>,
+    mut secrets: Vec<Secret>,
+    pods: &mut Pods,
+) -> Result<Source, Error> {
+    let mut config_maps = Vec::new();
+    for saved in &file.config_maps {
+        let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
+        config_maps.push(live.unwrap_or_else(|| saved.clone()));
+    }
+
+    let name = &file.name;
+    let saved =
+        file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
+    // With --bucket, this is the flags' destination, with the saved values for missing flags.
+    let mut flags = args.location.over(&saved);
+    let credentials = flags.as_mut().map(|flags| secret(args, name, flags));
+    let credentials = credentials.transpose().map_err(failed)?.flatten();
+    // Without a Secret of that name, the reader takes the same credentials from the environment.
+    secrets.retain(|secret| credentials.iter().all(|new| new.name_any() != secret.name_any()));
+
+    let waiting_cluster = existing.filter(|cluster| !is_running(cluster));
+    let waiting_backup = waiting_cluster.and_then(|cluster| cluster.spec.backup.as_ref());
+    let is_standby = waiting_backup.is_some_and(|backup| backup.standby.is_some());
+    let waiting = waiting_backup.map(|backup| &backup.destination);
+
+    let spec = deciding_spec(existing, file);
+    let mut connector = Connector::new(scope, args.connect_options(), spec, pods);
+    connector.secrets = secrets;
+    connector.config_maps = config_maps;
+    connector.service_accounts.clone_from(&file.service_accounts);
+    connector.credentials.clone_from(&credentials);
+    let saved_chain = file.chain_id.parse().map_err(failed)?;
+    let (destination, reader) = connector.choose((&saved, saved_chain), flags, waiting).await?;
+
+    // A standby always reads a replica. In a failback, that is the file's own destination.
+    let is_replica = is_standby || destination.location() != saved.location();
+    Ok(Source { destination, reader, route: connector.route, credentials, is_replica })
+}
+
+/// The chains of the ledger, by their part in the restore.
+struct Chains {
+    /// The chain to restore: the one that the user has named, or else `newest`.
+    restored: Hash,
+    /// The chain that ran last, whose place the new chain takes.
+    newest: Hash,
+    /// The chains that the user has given up in `spec.backup.abandonedChains`.
+    abandoned: Vec<Hash>,
+    /// The IDs of all chains that belong to the ledger, or claim to.
+    of_ledger: Vec<String>,
+}
+
+/// Chooses the chain to restore. `authentic` and `claimed` are the two lists of [`lineage`], and
+/// `named` is the chain of --chain-id or --end.
+async fn choose_chains(
+    family: &Family,
+    spec: &CretoClusterSpec,
+    mut authentic: Vec<Hash>,
+    claimed: Vec<Hash>,
+    named: Option<Hash>,
+) -> Result<Chains, Error> {
+    let abandoned = spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
+    let abandoned: Vec<Hash> = abandoned.filter_map(|id| id.parse().ok()).collect();
+    let mut candidates = authentic.clone();
+    candidates.retain(|chain| !abandoned.contains(chain));
+
+    let newest = match named {
+        // A named chain is believed, even if the bucket does not link it to the file's chain.
+        Some(unknown) if !authentic.contains(&unknown) => {
+            authentic.push(unknown);
+            unknown
+        }
+        _ => {
+            let newest = newest_chain(family, &candidates, named).await?;
+            // `authentic` has at least the file's chain, so the zero hash is never used.
+            let last_known = candidates.last().or(authentic.last()).copied();
+            newest.or(last_known).unwrap_or(Hash::ZERO)
+        }
+    };
+
+    let of_ledger = authentic.iter().chain(&claimed).map(Hash::to_string).collect();
+    Ok(Chains { restored: named.unwrap_or(newest), newest, abandoned, of_ledger })
+}
+
+/// Builds the request to restore `chain` from `source`.
+fn restore_request(args: &Restore, source: &Destination, chain: Hash) -> Result<Recovery, Error> {
+    let backup_status = None;
+    let mut request = recovery(args, backup_status, Some(source))?;
+    request.chain_id = Some(chain.to_string());
+    request.destination = Some(source.clone());
+    if !args.rolls_back() {
+        // `requested_at` would permit the Job to leave out the chains that exist at that time.
+        request.requested_at = None;
+    }
+    Ok(request)
+}
+
+/// Makes the new cluster's `backup` continue the anchor log of the chain `take_over_from`, or of
+/// none for a copy. Warns if the Job cannot test a write to the new destination.
+fn prepare_backup(
+    backup: &mut Backup,
+    file: &RecoveryFile,
+    source: &Source,
+    take_over_from: Option<&str>,
+) {
+    let has_witnesses = backup.take_over_anchors(take_over_from.map(str::to_owned));
+    if has_witnesses && let Some(chain) = take_over_from {
+        let saved = file.spec.backup.as_ref();
+        eprintln!("{}", describe_anchoring(backup, saved, chain, source.is_replica));
+    }
+
+    // The Job runs under the source's ServiceAccount, and a pod can have only one.
+    let has_other_account =
+        backup.destination.service_account_name != source.destination.service_account_name;
+    let relies_on_account = backup.destination.store().credentials_secret.is_none();
+    if has_other_account && relies_on_account {
+        eprintln!(
+            "warning: no write to the destination is tested, because it needs another \
+             ServiceAccount than the source; check that the first backup succeeds"
+        );
+    }
+}
+
+/// Fails unless the user agrees to all `questions`. With --yes or --dry-run, it only prints them.
+fn confirm_all(args: &Restore, questions: &[String]) -> Result<(), Error> {
+    if questions.is_empty() {
+        return Ok(());
+    }
+
+    confirm(args.yes, args.write_options, &questions.join("\n"))?;
+    if args.yes || args.write_options.dry_run {
+        eprintln!("{}", questions.join("\n"));
+    }
+    Ok(())
+}
+
+/// Writes the Secrets, ConfigMaps and ServiceAccounts of `file` with the inherited metadata of
+/// `spec`, and then the `stored` client list. The `kept` Secrets are not overwritten.
+async fn write_saved_objects(
+    scope: &Scope,
+    args: &Restore,
+    file: &mut RecoveryFile,
+    spec: &CretoClusterSpec,
+    kept: &[Secret],
+    stored: &settings::StoredClients,
+) -> Result<(), Error> {
+    let write_options = args.write_options;
+    let secrets = file.secrets.iter_mut().map(|secret| &mut secret.metadata);
+    let config_maps = file.config_maps.iter_mut().map(|map| &mut map.metadata);
+    let service_accounts = file.service_accounts.iter_mut().map(|object| &mut object.metadata);
+    secrets
+        .chain(config_maps)
+        .chain(service_accounts)
+        .for_each(|metadata| spec.inherited_metadata.add_to(metadata));
+
+    let key_ring = Backup::key_ring(&file.name);
+    write_secrets(scope, write_options, &mut file.secrets, (kept, &key_ring)).await?;
+    for config_map in &mut file.config_maps {
+        create_missing(scope, write_options, config_map).await?;
+    }
+    for service_account in &mut file.service_accounts {
+        create_missing(scope, write_options, service_account).await?;
+    }
+
+    if let Some(list) = stored.list.clone()
+        && !write_options.dry_run
+    {
+        // With empty tokens, the gateway admits no client until the operator has rendered the list.
+        let list = ByteString(list.into());
+        let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
+        let api = scope.api::<Secret>();
+        let secret = list_secret(&file.name);
+        limited("writing the client list", api.patch(&secret, &write_options.patch(), &patch))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Tells the user what is left to do. A tail is the records after the last checkpoint, whose events
+/// the command `resubmit` writes into the new chain.
+fn print_next_steps(args: &Restore, name: &str, chain: Hash, has_tail: bool, resubmit: &str) {
+    // With --end, the restore was refused unless the bucket has every record of the chain.
+    if has_tail {
+        eprintln!("Once the cluster is ready, write the last events with `{resubmit}`.");
+    } else if args.end.is_none() {
+        eprintln!("Entries after the last restored record are lost, even acknowledged ones.");
+    }
+    eprintln!(
+        "Tell the auditor that a new chain continues chain {chain} from status.restored on, \
+         and hand over the new genesis from ConfigMap {name}-genesis."
+    );
 }

@@ -34,6 +34,7 @@ pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
 
     let refuse = |reason| Err(Error::CannotRejoin { pod: name.clone(), why: reason });
     let (first, sequence) = match snapshot.node_statuses.get(&name) {
+        // `storage_low` means that the node would be ready, but for its disk space.
         Some(Ok(status)) if status.ready || status.storage_low => {
             return refuse("it has caught up");
         }

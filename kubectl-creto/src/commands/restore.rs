@@ -4,17 +4,20 @@
 //! checks the bucket, and creates the resource with the restore request in `spec.bootstrap`. The
 //! operator's Job then does the restore.
 //!
+//! Each restore starts a new chain, so a bucket can hold several chains of one ledger. A rollback
+//! is a restore that leaves out the records of a later chain.
+//!
 //! The flags and helpers here also serve `--recovery-file`, in `recover`, and `--lost-quorum`, in
 //! `lost_quorum`.
 
 use super::{
     WriteOptions, accidental,
     bucket_access::{
-        bucket::local_credentials,
+        bucket::{Reader, local_credentials},
         destination::Location,
         source::{ConnectOptions, Connector, Pods},
     },
-    inspect::inspect,
+    inspect::{Inspection, inspect},
     namespace::prepare_namespace,
     ownership::hand_over,
     readiness::finish_restore,
@@ -202,7 +205,7 @@ impl Restore {
         self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
     }
 
-    /// Returns the part of the preflight's request that the new cluster's spec does not have.
+    /// Returns the options for checking the bucket that the new cluster's spec does not hold.
     pub(super) fn request(&self, intent: Intent) -> Request {
         Request { intent, wait: self.wait.unwrap_or_default().unsigned_abs(), ..Request::default() }
     }
@@ -252,21 +255,79 @@ async fn list(
 /// Lists the backups, or creates the cluster. Records the temporary pods that it starts in `pods`.
 async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<(), Error> {
     let failed = |reason: String| Error::NoBackup { name: args.from.clone(), why: reason };
-    if let Some(destination) = args.location.destination().filter(|_| args.list) {
+    if let Some(destination) = args.location.destination()
+        && args.list
+    {
         print!("{}", list(scope, args, &destination, pods).await?);
         return Ok(());
     }
 
-    // Find the backup, and the cluster whose settings the new one inherits.
-    let archiving = archiving_chain(scope, args).await;
-    let backup = match (args.named_chain(), &archiving) {
+    let Source { mut recovery, like, recorded_size } = find_source(scope, args, pods).await?;
+    let destination = recovery.destination.get_or_insert_default();
+    let secret = secret(args, &args.new, destination).map_err(failed)?;
+
+    // A restore that would leave out a later chain's records is refused, unless `rolls_back`
+    // accepts that. A copy of the chain that `like` still runs loses nothing, so it is accepted.
+    let like_status = like.as_ref().and_then(|cluster| cluster.status.as_ref());
+    let copies_live_chain = like_status.is_some_and(|status| status.chain_id == recovery.chain_id);
+    let rolls_back = copies_live_chain || args.rolls_back();
+    if !rolls_back {
+        // `requested_at` permits the Job to leave out the chains that exist at that time. Without
+        // it, the Job refuses a rollback even if this machine cannot read the bucket to do so.
+        recovery.requested_at = None;
+    }
+
+    let mut spec = match &like {
+        Some(like) => continued(like, recovery.clone()),
+        None => with_defaults(recovery.clone())?,
+    };
+    spec.replicas = args.replicas.unwrap_or(spec.replicas);
+    check_reader(&spec.effective(&args.new)).map_err(failed)?;
+
+    let mut connector = Connector::new(scope, args.connect_options(), &spec, pods);
+    connector.credentials.clone_from(&secret);
+    let reader = connector.connect(&recovery.destination.clone().unwrap_or_default()).await?;
+    let request = args.request(Intent { form: Form::NewCluster, rolls_back, ..Intent::default() });
+    let resubmit = format!("kubectl creto resubmit {}{}", args.new, scope.flags());
+    let inspection = inspect(&reader, &recovery, &spec, request, &resubmit).await;
+    let needed = needed_bytes(args, &spec, inspection, recorded_size).map_err(failed)?;
+
+    let inherited_size = like.as_ref().map(|cluster| cluster.spec.storage.size.clone());
+    let size = args.storage_size.clone().or(inherited_size);
+    let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
+    spec.storage.size =
+        volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
+
+    if like.is_none() {
+        restrict_default_clients(&mut spec, &reader, &recovery).await;
+    }
+    create(scope, args, CretoCluster::new(&args.new, spec), secret, like).await
+}
+
+/// What a restore reads, and where the new cluster's settings come from.
+struct Source {
+    /// The restore request.
+    recovery: Recovery,
+    /// The cluster whose settings the new one inherits. `None` selects the default settings.
+    like: Option<CretoCluster>,
+    /// The bytes of the whole backup according to its CretoBackup, if there is one.
+    recorded_size: Option<i64>,
+}
+
+/// Selects the backup, and the cluster whose settings the new one inherits.
+async fn find_source(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<Source, Error> {
+    // A CretoBackup is needed only if neither a flag nor the cluster --like names the chain.
+    let archived_chain = archiving_chain(scope, args).await;
+    let backup = match (args.named_chain(), &archived_chain) {
         (None, None) => Some(verified(scope, args, pods).await?),
         _ => None,
     };
-    let like = args.like.as_ref().or(backup.as_ref().map(|backup| &backup.spec.cluster));
-    let like = match like {
+
+    let like_name = args.like.as_ref().or(backup.as_ref().map(|backup| &backup.spec.cluster));
+    let like = match like_name {
         None => None,
         Some(name) => match scope.cluster(name).await {
+            // The cluster of a CretoBackup may be gone, but one that --like names has to exist.
             Err(Error::NoCluster { .. }) if args.like.is_none() => None,
             Err(error @ Error::NoCluster { .. }) => {
                 return Err(Error::NoSettings(error.to_string()));
@@ -275,93 +336,105 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
         },
     };
 
-    let current = like.as_ref().and_then(|like| like.spec.backup.as_ref());
-    // The bucket may have records after the newest CretoBackup, unless archiving is off.
-    let is_archived = like.as_ref().is_none_or(accidental::is_archived);
-    let is_latest =
+    // `--from latest` is a keyword, unless a CretoBackup happens to have that very name.
+    let asks_for_latest =
         args.from == LATEST && backup.as_ref().is_none_or(|backup| backup.name_any() != LATEST);
+    // Continuous archiving uploads records after the newest CretoBackup. A cluster that is gone may
+    // have had it on.
+    let may_have_later_records = like.as_ref().is_none_or(accidental::is_archived);
+
     let status = backup.and_then(|backup| backup.status);
-    let whole_size = status.as_ref().and_then(|status| status.restore_bytes.or(status.size_bytes));
+    let recorded_size =
+        status.as_ref().and_then(|status| status.restore_bytes.or(status.size_bytes));
+    let current = like.as_ref().and_then(|like| like.spec.backup.as_ref());
     let mut recovery = recovery(args, status, current.map(|backup| &backup.destination))?;
-    recovery.chain_id = recovery.chain_id.or(archiving);
-    if is_latest && (is_archived || args.end.is_some()) {
+    recovery.chain_id = recovery.chain_id.or(archived_chain);
+
+    // The CretoBackup's ID and hash would end the restore at that backup. `latest` goes on to the
+    // end of the bucket, which is also what --end is compared with.
+    if asks_for_latest && (may_have_later_records || args.end.is_some()) {
         recovery.id = Some(LATEST.into());
         recovery.chain_hash = args.chain_hash.clone();
     }
-    let destination = recovery.destination.get_or_insert_default();
-    let secret = secret(args, &args.new, destination).map_err(failed)?;
+    Ok(Source { recovery, like, recorded_size })
+}
 
-    let is_live = like
-        .iter()
-        .flat_map(|cluster| &cluster.status)
-        .any(|status| status.chain_id == recovery.chain_id);
-    // A copy of a chain that still runs rolls nothing back.
-    let rolls_back = is_live || args.rolls_back();
-    // Without a time, the restore's Job checks too, in case this machine cannot.
-    recovery.requested_at.take_if(|_| !rolls_back);
-
-    let mut spec = match &like {
-        Some(like) => continued(like, recovery.clone()),
-        None => with_defaults(recovery.clone())?,
-    };
-    spec.replicas = args.replicas.unwrap_or(spec.replicas);
-    let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
-    check_reader(&spec.effective(&args.new)).map_err(failed)?;
-
-    // Check the restore against the bucket, which also tells how large the volumes must be.
-    let mut connector = Connector::new(scope, args.connect_options(), &spec, pods);
-    connector.credentials.clone_from(&secret);
-    let reader = connector.connect(&recovery.destination.clone().unwrap_or_default()).await?;
-    let request = args.request(Intent { form: Form::NewCluster, rolls_back, ..Intent::default() });
-    let resubmit = format!("kubectl creto resubmit {}{}", args.new, scope.flags());
-    let needed = match inspect(&reader, &recovery, &spec, request, &resubmit).await {
-        Ok(inspection) => Some(inspection.bytes),
-        // This machine may lack the credentials or the route that the restore's Job has.
+/// Returns the bytes that each volume needs, if that is known. Fails if the `inspection` of the
+/// bucket has refused the restore.
+///
+/// A bucket that cannot be read is no failure, because this machine may lack the credentials or the
+/// route that the restore's Job has. The CretoBackup's `recorded_size` then stands in.
+fn needed_bytes(
+    args: &Restore,
+    spec: &CretoClusterSpec,
+    inspection: Result<Inspection, BackupError>,
+    recorded_size: Option<i64>,
+) -> Result<Option<u64>, String> {
+    match inspection {
+        Ok(inspection) => Ok(Some(inspection.bytes)),
         Err(
             error @ (BackupError::Bucket { .. }
             | BackupError::Key { .. }
             | BackupError::Unreadable { .. }),
         ) => {
             eprintln!("the bucket was not checked from here: {error}");
-            let whole_size =
-                whole_size.filter(|_| spec.storage.records.is_none() && args.newest.is_none());
-            whole_size.and_then(|size| u64::try_from(size).ok())
+            // With a retention limit or --newest, the nodes get only a part of the backup.
+            let gets_whole_backup = spec.storage.records.is_none() && args.newest.is_none();
+            if !gets_whole_backup {
+                return Ok(None);
+            }
+            Ok(recorded_size.and_then(|size| u64::try_from(size).ok()))
         }
-        Err(error) => return Err(failed(error.to_string())),
-    };
+        Err(error) => Err(error.to_string()),
+    }
+}
 
-    let size = args
-        .storage_size
-        .clone()
-        .or(like.as_ref().map(|cluster| cluster.spec.storage.size.clone()));
-    spec.storage.size =
-        volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
-
-    // The default settings lack the rules of the lost ones.
+/// Removes the writers from the default `spec` if the old cluster may have stored only the digests
+/// of the default topic's events. The defaults lack that rule, and would store them in the clear.
+async fn restrict_default_clients(
+    spec: &mut CretoClusterSpec,
+    reader: &Reader,
+    recovery: &Recovery,
+) {
     let chain = recovery.chain_id.as_ref().and_then(|chain| chain.parse().ok());
-    if let Some(chain) = chain.filter(|_| like.is_none())
-        && may_be_digest_only(&reader, chain, DEFAULT_TOPIC).await
+    if let Some(chain) = chain
+        && may_be_digest_only(reader, chain, DEFAULT_TOPIC).await
     {
-        let mut readers = default_clients();
-        readers.retain(|client| !submits(client));
-        spec.api.get_or_insert_default().clients = Some(readers);
+        let mut read_only_clients = default_clients();
+        read_only_clients.retain(|client| !submits(client));
+        spec.api.get_or_insert_default().clients = Some(read_only_clients);
         eprintln!(
             "no client may write, because the topic {DEFAULT_TOPIC} may have stored only digests; \
              add writers to spec.api.clients together with the rules of their topics"
         );
     }
+}
 
-    let new = CretoCluster::new(&args.new, spec);
-    if !prepare_namespace(scope, args.write_options, secret).await? {
+/// Creates the namespace, the `secret` with the bucket's credentials and the `new` cluster, and
+/// reports the result. `like` is the cluster whose settings it has.
+async fn create(
+    scope: &Scope,
+    args: &Restore,
+    new: CretoCluster,
+    secret: Option<Secret>,
+    like: Option<CretoCluster>,
+) -> Result<(), Error> {
+    let namespace_exists = prepare_namespace(scope, args.write_options, secret).await?;
+    if !namespace_exists {
+        // Only a dry run leaves the namespace missing. The API server cannot validate a resource
+        // in it then, so this just reports what would be created.
         let what = format!("namespace/{} and cretocluster/{} created", scope.namespace, args.new);
         return args.write_options.done(&what, &status_of(scope, &args.new));
     }
+
     let api = scope.api::<CretoCluster>();
     let parameters = args.write_options.restore_post();
     let created = api.create(&parameters, &new);
     let created = limited(&format!("creating CretoCluster {}", args.new), created).await?;
     if !args.write_options.dry_run {
-        hand_over(scope, args.write_options, created, None).await?;
+        // Give up the managed fields of the spec, so that applying a manifest meets no conflict.
+        let saved_manager = None;
+        hand_over(scope, args.write_options, created, saved_manager).await?;
     }
 
     let settings = match &like {
@@ -379,7 +452,9 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
         eprintln!("warning: it admits anonymous clients, as the cluster whose settings it has");
     }
     let service = |cluster: &CretoCluster| cluster.spec.api.as_ref().map(|api| api.service.clone());
-    if let Some(like) = like.filter(|like| service(&new) != service(like)) {
+    if let Some(like) = &like
+        && service(&new) != service(like)
+    {
         eprintln!(
             "external clients still reach {}: move its spec.api.service to {} to switch them over",
             like.name_any(),
@@ -392,9 +467,13 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
 /// Returns the chain of the cluster --like, if `latest` is requested and that cluster archives
 /// continuously. Such a cluster may have no CretoBackup.
 async fn archiving_chain(scope: &Scope, args: &Restore) -> Option<String> {
-    let name = args.like.as_ref().filter(|_| args.from == LATEST)?;
+    if args.from != LATEST {
+        return None;
+    }
+    let name = args.like.as_ref()?;
     let status = scope.cluster(name).await.ok()?.status?;
-    status.archive?.sequence.and(status.chain_id)
+    let has_archived_records = status.archive?.sequence.is_some();
+    if has_archived_records { status.chain_id } else { None }
 }
 
 /// Builds the Secret of the cluster `name` for --credentials-from-env, and makes `destination`
@@ -411,15 +490,16 @@ pub(super) fn secret(
     let variables = local_credentials(destination);
     let keys = destination.credential_keys();
     let is_set = |key: &str| variables.contains_key(key);
-    if !keys.iter().any(|(key, _)| is_set(key))
-        || keys.iter().any(|(key, is_optional)| !*is_optional && !is_set(key))
-    {
+    let has_any_key = keys.iter().any(|(key, _)| is_set(key));
+    let lacks_required_key = keys.iter().any(|(key, is_optional)| !*is_optional && !is_set(key));
+    if !has_any_key || lacks_required_key {
         let keys: Vec<_> = keys.iter().map(|(key, _)| *key).collect();
         return Err(format!("--credentials-from-env needs credentials in {}", keys.join(", ")));
     }
 
     let name = format!("{name}-bucket");
     let location = Location { credentials_secret: Some(name.clone()), ..args.location.clone() };
+    // Lay the flags, which now name the new Secret, over the destination's own values.
     *destination = location.over(destination).unwrap_or_default();
     if is_set(KEY) {
         destination.encryption_secret.get_or_insert_with(|| name.clone());
@@ -466,7 +546,10 @@ pub(super) fn volume_size(
     needed: u64,
     is_partial: bool,
 ) -> Result<String, String> {
-    let suggested = format!("{}Gi", needed.saturating_mul(2).div_ceil(1 << 30).max(10));
+    const GIB: u64 = 1 << 30;
+    const MIN_SIZE_GIB: u64 = 10;
+
+    let suggested = format!("{}Gi", needed.saturating_mul(2).div_ceil(GIB).max(MIN_SIZE_GIB));
     match given {
         Some(size) if !is_partial && bytes(&size).is_some_and(|size| size < needed as f64) => {
             Err(format!(
@@ -581,6 +664,7 @@ pub(super) fn recovery(
         end: args.end.map(|end| end.to_string()),
         newest_mb: args.newest,
         start_after_hidden: args.start_after_hidden.then_some(true),
+        // This permits a rollback, so a caller that wants none clears it. It is rounded up, because
         // Kubernetes drops fractions of a second.
         requested_at: Timestamp::from_second(Timestamp::now().as_second() + 1).ok().map(Time),
     })
@@ -595,7 +679,7 @@ pub(super) fn latest_of(
     let backup = cluster.spec.backup.as_ref();
     let backup = backup.ok_or_else(|| Error::NoDestination(cluster.name_any()))?;
     let latest = recovery(args, None, Some(&backup.destination))?;
-    // Without a time, the restore's Job refuses to leave out a later chain.
+    // Without `requested_at`, the restore's Job refuses to leave out a later chain.
     Ok(Recovery { chain_id: Some(chain_id.into()), requested_at: None, ..latest })
 }
 
@@ -619,9 +703,10 @@ pub(super) fn continued_in_place(like: &CretoCluster, recovery: Recovery) -> Cre
     spec.paused = false;
     spec.hibernate = false;
 
-    // A chain that was restored has one owner, even if the old one had several. One owner cannot
-    // run a chain of two validators.
-    if spec.members.take().is_some() && spec.replicas == 2 {
+    // `spec.members` shares a chain between several owners, but a restored chain has only one.
+    // Two validators may be one owner's share, but cannot be a whole chain.
+    let had_several_owners = spec.members.take().is_some();
+    if had_several_owners && spec.replicas == 2 {
         spec.replicas = 4;
     }
 

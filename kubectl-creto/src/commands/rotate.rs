@@ -63,6 +63,7 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
     let api = scope.api::<CretoCluster>();
     let patched = api.patch(&args.name, &parameters, &patch);
     let patched = limited("setting spec.keys.rotation", patched).await?;
+    // Give up these managed fields, so that a manifest can set them without a conflict.
     disown(scope, args.write_options, patched).await?;
 
     let manifest = manifest_manager(cluster.managed_fields());

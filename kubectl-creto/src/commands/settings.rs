@@ -2,7 +2,10 @@
 //!
 //! A recovery file holds a cluster's spec and Secrets as of the day when it was saved. The client
 //! list names the clients that the gateway admits, and is authenticated with the seed, a Secret in
-//! that file. A topic with a `digestOnly` rule stores only the digests of its events, so a restore
+//! that file. Its revision rises with each change. Callers are those clients, and the ones in the
+//! user's own tokens file.
+//!
+//! A topic with a `digestOnly` rule stores only the digests of its events, so a restore
 //! that lost the rule would store them in the clear.
 //!
 //! The newest client list in the bucket carries the spec and the Secrets that were in force with
@@ -166,6 +169,8 @@ fn apply(
 
     let mut digest_topics = file.spec.digest_topics();
     digest_topics.extend(unverified_digest_topics(lists, &newest));
+    // A caller in a changed tokens file may write to a topic whose rule is newer than the recovery
+    // file. Only a list with settings would show that rule.
     let has_new_tokens = newest.tokens_file.is_some() && newest.tokens_file != saved.tokens_file;
     let has_unchecked_callers = has_new_tokens && newest.settings.is_none() && !clients_from_file;
 
@@ -288,8 +293,9 @@ fn apply_clients(spec: &mut CretoClusterSpec, list: &ClientList, saved: &ClientL
     }
 
     let Some(api) = &mut spec.api else { return };
-    // An empty list keeps the gateway closed.
-    api.clients = (!clients.is_empty() || list.tokens_file.is_none()).then_some(clients);
+    // Without a tokens file, even an empty list is stated, because that keeps the gateway closed.
+    let has_only_tokens_file = clients.is_empty() && list.tokens_file.is_some();
+    api.clients = if has_only_tokens_file { None } else { Some(clients) };
     api.tokens = list.tokens_file.as_ref().map(|_| {
         let default = GatewayTokens { secret_name: String::new(), key: "tokens.toml".into() };
         api.tokens.take().unwrap_or(default)
@@ -307,7 +313,9 @@ fn with_known_topics(
     before: Option<&ApiClient>,
     known: &[String],
 ) -> Option<ApiClient> {
-    if !submits(client) || before.is_some_and(|before| before.topics.is_none()) {
+    // A reader stores no event, and a writer without a list of topics gains none.
+    let could_write_all_topics = before.is_some_and(|before| before.topics.is_none());
+    if !submits(client) || could_write_all_topics {
         return Some(client.clone());
     }
 

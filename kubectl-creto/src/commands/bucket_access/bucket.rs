@@ -68,13 +68,16 @@ impl Reader {
             is_relevant.then_some((name, value.into_string().ok()?))
         }));
 
-        let secrets = [store.credentials_secret, destination.encryption_secret.as_deref()];
-        for (name, is_key) in secrets.into_iter().zip([false, true]) {
+        // One Secret supplies the store's credentials, and the other only the backup key. Each
+        // overrides this process's variables, and also unsets those that it lacks.
+        let credentials = (store.credentials_secret, false);
+        let backup_key = (destination.encryption_secret.as_deref(), true);
+        for (name, holds_backup_key) in [credentials, backup_key] {
             let Some(secret) = saved.iter().find(|secret| name == Some(&secret.name_any())) else {
                 continue;
             };
             let keys = destination.credential_keys().iter().map(|(key, _)| *key).chain([KEY]);
-            for key in keys.filter(|key| (*key == KEY) == is_key) {
+            for key in keys.filter(|key| (*key == KEY) == holds_backup_key) {
                 match secret.data.as_ref().and_then(|data| data.get(key)) {
                     Some(value) => {
                         variables.insert(key.into(), String::from_utf8_lossy(&value.0).into())
@@ -85,11 +88,13 @@ impl Reader {
         }
 
         let rings = saved.iter().filter_map(|secret| secret.data.as_ref()?.get(OLD_KEYS));
-        for ring in rings.filter(|_| destination.encryption_secret.is_some()) {
-            variables
-                .entry(OLD_KEYS.into())
-                .or_default()
-                .extend([",", &String::from_utf8_lossy(&ring.0)]);
+        if destination.encryption_secret.is_some() {
+            for ring in rings {
+                variables
+                    .entry(OLD_KEYS.into())
+                    .or_default()
+                    .extend([",", &String::from_utf8_lossy(&ring.0)]);
+            }
         }
 
         let ca = config_maps

@@ -113,7 +113,9 @@ pub(in crate::commands) async fn images(
     let mut images = Vec::from_iter(named.map(str::to_owned));
     // The spec may pin an image that is older than the operator's.
     images.extend(default.iter().chain(&spec.image).cloned());
-    if let Some(error) = default.err().filter(|_| images.is_empty()) {
+    if let Some(error) = default.err()
+        && images.is_empty()
+    {
         eprintln!("warning: no pod can read it, unless --relay-image names a node image: {error}");
     }
 

@@ -114,18 +114,20 @@ impl Location {
         let bucket = self.bucket.as_ref()?;
         let mut merged = self.clone();
         merged.encryption_secret = merged.encryption_secret.or(saved.encryption_secret.clone());
-        if (bucket.s3.is_some(), bucket.gcs.is_some()) != (saved.s3.is_some(), saved.gcs.is_some())
-        {
+        // A store that is neither S3 nor GCS is Azure.
+        let is_same_kind = bucket.s3.is_some() == saved.s3.is_some()
+            && bucket.gcs.is_some() == saved.gcs.is_some();
+        if !is_same_kind {
             return merged.destination();
         }
 
         let store = saved.store();
         merged.endpoint = merged.endpoint.or(store.endpoint.map(str::to_owned));
         merged.ca_config_map = merged.ca_config_map.or(store.ca_config_map.map(str::to_owned));
-        if self.credentials_secret.is_none()
-            && self.service_account.is_none()
-            && !self.instance_metadata
-        {
+        let flags_name_identity = self.credentials_secret.is_some()
+            || self.service_account.is_some()
+            || self.instance_metadata;
+        if !flags_name_identity {
             merged.credentials_secret = store.credentials_secret.map(str::to_owned);
             merged.service_account.clone_from(&saved.service_account_name);
             merged.instance_metadata = saved.instance_metadata == Some(true);

@@ -96,7 +96,10 @@ impl<'a> Connector<'a> {
     ) -> Result<(Destination, Reader), Error> {
         let encryption_secret = saved.encryption_secret.clone();
         let waiting = waiting.map(|waiting| Destination { encryption_secret, ..waiting.clone() });
-        if let Some(waiting) = waiting.filter(|waiting| flags.is_none() && waiting != saved) {
+        if flags.is_none()
+            && let Some(waiting) = waiting
+            && waiting != *saved
+        {
             let reader = self.connect(&waiting).await?.with_long_timeout();
             let location = waiting.location();
             match reader.chains().await {
@@ -132,7 +135,8 @@ impl<'a> Connector<'a> {
         let store = destination.store();
 
         // The objects for another bucket are in the namespace, and not in the file.
-        let stored = store.credentials_secret.filter(|_| !self.options.credentials_from_env);
+        let stored =
+            if self.options.credentials_from_env { None } else { store.credentials_secret };
         for name in stored.into_iter().chain(destination.encryption_secret.as_deref()) {
             if self.secrets.iter().all(|secret| secret.name_any() != name) {
                 let read = limited("reading a Secret", scope.api().get_opt(name)).await;
@@ -192,6 +196,7 @@ impl<'a> Connector<'a> {
         destination: &Destination,
         image: &str,
     ) -> Result<Route, Error> {
+        // `Naming` serves only as a source of random bytes here.
         let token = Hash::of_bytes(&Naming::valid_for(Duration::ZERO).key).to_string();
         let manifest = bucket_pod::manifest(self.spec, destination, image, &token);
         let (listener, url, pod) = self.start_pod(manifest, destination).await?;

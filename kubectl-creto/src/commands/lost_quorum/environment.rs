@@ -14,6 +14,9 @@ use k8s_openapi::{
 use serde_json::Value;
 use std::{ops::RangeInclusive, time::Duration};
 
+/// Stands for the first record to verify if no volume has any record.
+pub(super) const NO_RECORDS: u64 = u64::MAX;
+
 /// The Kubernetes objects that make up a chain. The genesis is the document that started it.
 #[derive(Default)]
 pub(super) struct Objects {
@@ -70,7 +73,7 @@ pub(super) trait Environment {
     async fn back_up(&self) -> Result<(), Error>;
     /// Verifies the records of `chain_id` from `first` on. If the bucket has nothing to restore of
     /// that chain, and `origin` is given, it verifies that chain up to the restore point instead.
-    /// `first` is `u64::MAX` if no volume has a record.
+    /// `first` is [`NO_RECORDS`] if no volume has a record.
     async fn prove(
         &self,
         bucket: &Self::Bucket,

@@ -35,7 +35,7 @@ fn is_running(snapshot: &Snapshot, pod: &Pod) -> bool {
 
 /// Describes what still has to happen before the chain can acknowledge nothing more, in words that
 /// follow "waiting until". Returns `None` if the fence is complete.
-pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String> {
+pub(super) fn pending_fence_step(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String> {
     let pods = match &snapshot.pods {
         Ok(pods) => pods,
         Err(reason) => return Some(format!("the pods can be listed: {reason}")),
@@ -45,9 +45,11 @@ pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String>
         Some(Ok(node)) => node.chain_id.is_some(),
         _ => is_running(snapshot, pod),
     };
-    // Without a genesis, the operator neither fences the chain nor starts a node. That is how a
-    // run leaves it whose annotation was removed during the deletion.
-    if is_unready_for(&snapshot.cluster, "GenesisMissing") && !pods.iter().any(may_run_chain) {
+    // Without a genesis, the operator neither fences the chain nor starts a node. So once no pod
+    // runs the chain, the fence counts as complete. An earlier run leaves this state behind if its
+    // annotation was removed during the deletion.
+    let lacks_genesis = is_unready_for(&snapshot.cluster, "GenesisMissing");
+    if lacks_genesis && !pods.iter().any(may_run_chain) {
         return None;
     }
 
@@ -63,6 +65,7 @@ pub(super) fn opening(snapshot: &Snapshot, volumes: &[Volume]) -> Option<String>
         return Some(format!("the gateway {} has stopped", gateway.name_any()));
     }
 
+    // Each validator has to accept no gateway, unless the user has given it up with --lost.
     let nobody = Hash::ZERO.to_string();
     let open = volumes.iter().filter(|volume| volume.content != Content::Lost).find(|volume| {
         snapshot.node_statuses.get(&volume.pod).into_iter().flatten().any(|node| {

@@ -3,7 +3,7 @@
 //! A restored chain continues its origin, the earlier chain, from a checkpoint. The records after
 //! that are the tail. The admin key signs the genesis, the document that starts a chain.
 
-use super::environment::{Environment, Objects, Proof};
+use super::environment::{Environment, NO_RECORDS, Objects, Proof};
 use crate::{
     access::{Scope, limited},
     commands::{
@@ -104,7 +104,10 @@ impl<'a, R> Kubernetes<'a, R> {
         let inspection =
             inspect(reader, &recovery, &cluster.spec, request, "kubectl creto resubmit");
         let inspection = Box::pin(inspection).await?;
-        if volume_size(Some(cluster.spec.storage.size.clone()), inspection.bytes, false).is_err() {
+        let is_partial = false;
+        if volume_size(Some(cluster.spec.storage.size.clone()), inspection.bytes, is_partial)
+            .is_err()
+        {
             return Err(BackupError::Settings(format!(
                 "the backup needs at least {} MiB on each volume; raise spec.storage.size",
                 inspection.bytes >> 20
@@ -122,8 +125,9 @@ impl<'a, R> Kubernetes<'a, R> {
         };
         let checkpoint = *preflight.records.end();
         let questions = inspection.questions;
-        let withheld_from =
-            (preflight.has_tail() && preflight.may_hide_tail).then_some(checkpoint + 1);
+        // A tail is not resubmitted if an erasure order may hide its events.
+        let withholds_tail = preflight.has_tail() && preflight.may_hide_tail;
+        let withheld_from = if withholds_tail { Some(checkpoint + 1) } else { None };
 
         let shown = Cell::new(Instant::now());
         let show_progress = |sequence: u64| {
@@ -237,7 +241,8 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
         let backup = backup.ok_or_else(|| Error::NoDestination(self.name.into()))?;
         let file = RecoveryFile::collect_remains(self.scope, cluster.clone()).await?;
         let path = self.args.new_recovery_file(self.name);
-        file.store(self.scope, self.uid.clone(), (&path, passphrase), true).await?;
+        let may_replace_file = true;
+        file.store(self.scope, self.uid.clone(), (&path, passphrase), may_replace_file).await?;
         eprintln!("saved {}", path.display());
 
         let options = ConnectOptions {
@@ -280,7 +285,7 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
 
         let origin = match origin {
             Some(origin) if has_no_backup(reader, chain_id, &error).await? => origin,
-            None if first == u64::MAX && has_no_backup(reader, chain_id, &error).await? => {
+            None if first == NO_RECORDS && has_no_backup(reader, chain_id, &error).await? => {
                 return Err(failed(format!(
                     "{error}; no volume has a record either, so bring back a volume or the \
                      backups, or start a new ledger under another name"

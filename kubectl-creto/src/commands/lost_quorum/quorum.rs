@@ -44,9 +44,10 @@ impl<'a> Watch<'a> {
             Some(format!("{pod} reports a quorum"))
         } else if quorum.is_some_and(|quorum| quorum.status == "True") {
             Some("the operator reports a quorum".into())
+        } else if self.counts_keys && has_quorum_of_keys(snapshot) {
+            Some("a quorum of the validators responds again".into())
         } else {
-            (self.counts_keys && has_quorum_of_keys(snapshot))
-                .then(|| "a quorum of the validators responds again".into())
+            None
         }
     }
 
@@ -69,8 +70,8 @@ impl<'a> Watch<'a> {
 /// Returns the question to ask if some validators are named as `lost`, and they are a quorum
 /// together with the others that are gone. The process of a force-deleted pod may still run.
 ///
-/// They may only be cut off from here, for example if this command runs in the zone that is cut
-/// off. They would then go on deciding beside the new chain, and no fence reaches them.
+/// Those validators may only be cut off from here, for example if this command runs in an isolated
+/// zone. They would then go on deciding beside the new chain, and no fence reaches them.
 pub(super) fn power_off_question(snapshot: &Snapshot, lost: &[String]) -> Option<String> {
     let members = snapshot.cluster.status.iter().flat_map(|status| &status.members);
     let validators = members.filter(|member| member.node_id.is_some());

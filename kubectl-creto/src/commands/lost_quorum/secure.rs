@@ -5,8 +5,8 @@
 //! bucket has every record of every readable volume, and the user has accepted any known loss.
 
 use super::{
-    environment::Environment,
-    fence::opening,
+    environment::{Environment, NO_RECORDS, Proof},
+    fence::pending_fence_step,
     loss::{Loss, describe, highest_reported},
     quorum::Watch,
     run::{POLL_INTERVAL, Run, Verification},
@@ -61,7 +61,7 @@ impl<E: Environment> Run<'_, E> {
             self.check_unchanged(&snapshot.cluster, fenced)?;
             watch.check(&snapshot)?;
             let volumes = inspect_volumes(&snapshot, &claims, &self.args.lost)?;
-            let Some(awaited) = opening(&snapshot, &volumes) else {
+            let Some(awaited) = pending_fence_step(&snapshot, &volumes) else {
                 return Ok((snapshot, volumes));
             };
 
@@ -100,6 +100,30 @@ impl<E: Environment> Run<'_, E> {
         }
     }
 
+    /// Has the user accept the warnings of `proof`, and the `description` of what the new chain
+    /// lacks. `has_lost_records` says that some of that is in neither the bucket nor a volume.
+    fn confirm_loss(
+        &self,
+        proof: &Proof,
+        description: Option<&str>,
+        has_lost_records: bool,
+    ) -> Result<(), Error> {
+        let mut questions = proof.questions.clone();
+        questions.extend(description.map(str::to_owned));
+        if has_lost_records {
+            questions.push(
+                "They were reported as final, but neither the bucket nor a readable volume has \
+                 them. If a lost volume was retained, stop, and bring it back."
+                    .to_owned(),
+            );
+        }
+
+        if questions.is_empty() {
+            return Ok(());
+        }
+        self.environment.confirm(&questions.join("\n"))
+    }
+
     /// Backs up the survivors until the bucket proves all their records, and has the user accept
     /// the loss of any later ones. `reported` is the highest sequence that this run has seen.
     pub(super) async fn secure(
@@ -121,36 +145,33 @@ impl<E: Environment> Run<'_, E> {
                 self.while_lost(watch, environment.back_up()).await?;
             }
 
-            let origin =
+            // The origin is the chain that this one was restored from. It may be restored again in
+            // this chain's place, but only if no volume has a record that this chain has decided.
+            let restored =
                 snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
-            let origin = origin.filter(|_| own.is_empty());
+            let origin = if own.is_empty() { restored } else { None };
             let first = volumes.iter().filter_map(|volume| Some(*volume.records()?.start())).min();
             let proof = environment.prove(
                 &bucket,
                 &snapshot.cluster,
                 &fenced.chain_id,
                 origin,
-                first.unwrap_or(u64::MAX),
+                first.unwrap_or(NO_RECORDS),
             );
             let proof = self.while_lost(watch, proof).await?;
 
             let loss = Loss::beyond(&proof, reported);
             let was_proved = unproved(&volumes, &proof.records).is_none();
-            let mut questions = proof.questions.clone();
             let description = describe(&proof, loss.as_ref());
-            questions.extend(description.clone());
-            questions.extend(loss.is_some().then(|| {
-                "They were reported as final, but neither the bucket nor a readable volume has \
-                 them. If a lost volume was retained, stop, and bring it back."
-                    .to_owned()
-            }));
-            if was_proved && !questions.is_empty() {
-                environment.confirm(&questions.join("\n"))?;
+            // A proof that misses records of a volume deletes nothing, so the user is not asked.
+            if was_proved {
+                self.confirm_loss(&proof, description.as_deref(), loss.is_some())?;
             }
 
             // This comes last, because the nodes may have moved on during all of the above.
             let earlier = volumes;
             (snapshot, volumes) = self.fenced_volumes(fenced, watch).await?;
+            // The user's answer holds only if the loss is still the one that was shown.
             let is_accepted = was_proved
                 && Loss::beyond(&proof, reported.max(highest_reported(&snapshot))) == loss;
             let Some(gap) = unproved(&volumes, &proof.records) else {
@@ -168,6 +189,7 @@ impl<E: Environment> Run<'_, E> {
                 "{gap}; `kubectl creto repair` may fill the gap, or else keep these volumes and \
                  restore under another name"
             );
+            // Another backup can close the gap only if the volumes have changed.
             if volumes == earlier {
                 break;
             }

@@ -80,14 +80,22 @@ impl<E: Environment> Run<'_, E> {
         }
 
         let status = snapshot.cluster.status.clone().unwrap_or_default();
-        if status.chain_id.as_ref().is_none_or(|running| *running == begun.chain_id) {
-            let is_intact = status.chain_id.is_some() && !has_begun(&snapshot.cluster, &claims);
+        // The status names the old chain until its volumes are deleted, and then none until the
+        // new chain starts.
+        let awaits_new_chain =
+            status.chain_id.as_ref().is_none_or(|running| *running == begun.chain_id);
+        if awaits_new_chain {
+            let has_chain = status.chain_id.is_some();
+            // A quorum that has returned keeps its chain, unless a claim is already being deleted.
+            let is_intact = has_chain && !has_begun(&snapshot.cluster, &claims);
             if is_intact && has_quorum_of_keys(&snapshot) {
                 return self.keep(&begun).await;
             }
-            return self.replace(&begun, status.chain_id.is_some()).await;
+            return self.replace(&begun, has_chain).await;
         }
 
+        // Another chain runs. If it is the restored one and has a quorum, only the last step is
+        // left. Otherwise the command starts over for that chain.
         if !continues(&status, &begun) {
             eprintln!("the replacement of chain {} is obsolete: another one runs", begun.chain_id);
             self.patch_unchanged(&begun, |_| Ok(annotation_patch(None))).await?;
@@ -116,6 +124,7 @@ impl<E: Environment> Run<'_, E> {
         let fenced = Replacement { chain_id, verified: None };
         let is_resumed = Replacement::of(&snapshot.cluster).as_ref() == Some(&fenced);
         let watch = Watch::new(&snapshot, is_resumed, &self.args.lost);
+        // An earlier run has fenced the chain, and its quorum has returned since.
         if is_resumed && watch.evidence(&snapshot).is_some() {
             return self.keep(&fenced).await;
         }
@@ -133,17 +142,9 @@ impl<E: Environment> Run<'_, E> {
 
         let passphrase = environment.passphrase()?;
         if !is_resumed {
-            // The user may have taken minutes.
+            // The prompts may have taken minutes, in which the quorum may have returned.
             watch.check(&environment.observe().await?.0)?;
-            let mut patch = annotation_patch(Some(&fenced));
-            // This run takes over an unfinished replacement, and so has to repeat its loss.
-            if Replacement::of(&snapshot.cluster)
-                .is_some_and(|replacement| replacement.verified.is_some())
-            {
-                patch["metadata"]["annotations"][LOSS] =
-                    json!(snapshot.cluster.annotations().get(LOSS));
-            }
-            self.patch(patch).await?;
+            self.patch(fence_patch(&snapshot.cluster, &fenced)).await?;
         }
 
         let verified = async {
@@ -154,7 +155,10 @@ impl<E: Environment> Run<'_, E> {
         environment.close_bucket().await;
 
         match verified {
-            Ok(verified) => self.replace(&verified, true).await,
+            Ok(verified) => {
+                let has_chain = true;
+                self.replace(&verified, has_chain).await
+            }
             Err(error) => self.give_up(&fenced, &watch, error).await,
         }
     }
@@ -273,9 +277,12 @@ impl<E: Environment> Run<'_, E> {
                 .bootstrap
                 .as_ref()
                 .and_then(|bootstrap| bootstrap.recovery.chain_id.as_ref());
-            // The user may have corrected a request that failed. A request for the origin is that
-            // of the earlier restore, and may have limits.
-            let mut patch = if requested == Some(&verified.chain_id) && restored == *verified {
+            // An existing request for this chain stays, because the user may have corrected one
+            // that failed. But if the chain's origin is restored instead, the existing request is
+            // that of the earlier restore, which may have limits, so it is replaced.
+            let is_requested = requested == Some(&verified.chain_id);
+            let restores_origin = restored != *verified;
+            let mut patch = if is_requested && !restores_origin {
                 json!({})
             } else {
                 let mut new = live.clone();
@@ -295,7 +302,8 @@ impl<E: Environment> Run<'_, E> {
         let deadline = self.environment.elapsed() + STARTUP_GRACE;
         let mut has_announced = false;
         while self.cluster(restored).await?.status.as_ref().is_some_and(has_lost_quorum) {
-            if !std::mem::replace(&mut has_announced, true) {
+            if !has_announced {
+                has_announced = true;
                 eprintln!("waiting {} s for a quorum of the new chain", STARTUP_GRACE.as_secs());
             }
             if self.environment.elapsed() > deadline {
@@ -343,10 +351,8 @@ impl<E: Environment> Run<'_, E> {
 
             show_progress(&status, &mut shown);
             let waited = environment.elapsed().saturating_sub(started);
-            if has_lost_quorum(&status)
-                && waited > STARTUP_GRACE
-                && !std::mem::replace(&mut has_warned, true)
-            {
+            if has_lost_quorum(&status) && waited > STARTUP_GRACE && !has_warned {
+                has_warned = true;
                 eprintln!(
                     "the new chain has no quorum; if it does not return, stop this command, and run \
                      it again to replace that chain too"
@@ -362,6 +368,16 @@ impl<E: Environment> Run<'_, E> {
             environment.sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Returns the patch that makes the operator fence the chain. If that takes over an unfinished
+/// replacement, the patch keeps the loss recorded for it, so that this run reports it again.
+fn fence_patch(cluster: &CretoCluster, fenced: &Replacement) -> Value {
+    let mut patch = annotation_patch(Some(fenced));
+    if Replacement::of(cluster).is_some_and(|unfinished| unfinished.verified.is_some()) {
+        patch["metadata"]["annotations"][LOSS] = json!(cluster.annotations().get(LOSS));
+    }
+    patch
 }
 
 /// Fails if the operator could not fence, back up or restore this cluster.

@@ -119,10 +119,14 @@ fn has_left(snapshot: &Snapshot, pod: &str) -> bool {
     let Some(status) = &snapshot.cluster.status else { return false };
     let validators = status.members.iter().filter(|member| member.node_id.is_some()).count();
     let ordinal = pod.rsplit('-').next().and_then(|ordinal| ordinal.parse::<i32>().ok());
-    status.quorum.as_ref().is_some_and(|quorum| usize::try_from(quorum.size) == Ok(validators))
-        && status.members.iter().all(|member| member.name != pod)
-        && ordinal.is_some_and(|ordinal| ordinal >= snapshot.cluster.spec.replicas)
-        && snapshot.pods.as_ref().is_ok_and(|pods| !pods.contains_key(pod))
+
+    let lists_all_validators =
+        status.quorum.as_ref().is_some_and(|quorum| usize::try_from(quorum.size) == Ok(validators));
+    let is_member = status.members.iter().any(|member| member.name == pod);
+    let is_beyond_replicas =
+        ordinal.is_some_and(|ordinal| ordinal >= snapshot.cluster.spec.replicas);
+    let is_pod_gone = snapshot.pods.as_ref().is_ok_and(|pods| !pods.contains_key(pod));
+    lists_all_validators && !is_member && is_beyond_replicas && is_pod_gone
 }
 
 /// Returns what the node `pod` reports of its volume, or why that is unknown.
@@ -173,10 +177,11 @@ pub(super) fn inspect_volumes(
         let content =
             if is_bound(claim) { read(snapshot, &pod) } else { Ok(blank(snapshot, &pod)) };
         // A node that has returned is backed up like any other, even if it was named as lost.
-        let content =
-            content.or_else(|reason| lost.contains(&pod).then_some(Content::Lost).ok_or(reason));
         match content {
             Ok(content) => volumes.push(Volume { pod, uid: claim.uid(), content }),
+            Err(_) if lost.contains(&pod) => {
+                volumes.push(Volume { pod, uid: claim.uid(), content: Content::Lost });
+            }
             Err(reason) => {
                 unread.push(format!("{pod} ({reason})"));
                 pods.push(pod);
