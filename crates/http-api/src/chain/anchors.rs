@@ -50,6 +50,10 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 /// the role `submit`.
 const MARKER_INTERVAL: Duration = Duration::from_secs(1);
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which a marker expires unless it has executed.
+const MARKER_VALIDITY_MS: u64 = 10_000;
+/// The most markers that one request submits.
+const MARKER_ATTEMPTS: usize = 3;
 
 /// Returns the routes of this module with their OpenAPI descriptions.
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
@@ -89,7 +93,9 @@ async fn anchor(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let (sequence, payload) = if text.as_ref().is_ok_and(|Path(text)| text == "latest") {
+        // Monitors poll for `latest`. From now on, extracts get a margin that includes an anchor.
         api.is_monitored.store(true, Ordering::Relaxed);
+        // A server that is catching up turns "not found" into "not current".
         let absence = api.absence()?;
         let (record, id) =
             last_record(&api, api.ledger.first()?, newest(&api)?.next()).await.map_err(absence)?;
@@ -178,7 +184,10 @@ async fn close_period(
     // A fraction of a millisecond rounds up, as in an extract.
     let until_ms = parse_at(&until, now_ms).or_else(|_| time("until", &until))?;
     let since_at = |now_ms| period([("since", since.as_deref()), ("until", None)], now_ms);
-    let since_ms = since_at(now_ms)?[0].filter(|_| since_at(0) != since_at(now_ms));
+    let [since_ms, _] = since_at(now_ms)?;
+    // Only a relative start, which another clock resolves differently, is returned to the caller.
+    let is_since_relative = since_at(0) != since_at(now_ms);
+    let since_ms = if is_since_relative { since_ms } else { None };
     if until_ms > now_ms + 1 {
         return Err(bad("until", &until, "a time that has passed"));
     }
@@ -189,8 +198,9 @@ async fn close_period(
     let closed = (StatusCode::NO_CONTENT, [("x-creto-times", times)]);
 
     let mut next_marker = api.next_marker.lock().await;
-    // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
-    for _ in 0..3 {
+    // One marker may not suffice: the node that stamps its record may have a slower clock than this
+    // server, and a gateway learns of that record late.
+    for _ in 0..MARKER_ATTEMPTS {
         if is_closed(&api, until_ms).await? {
             return Ok(closed.into_response());
         }
@@ -202,7 +212,7 @@ async fn close_period(
         *next_marker = Instant::now() + MARKER_INTERVAL;
         let marker = Payload {
             key: rand::random(),
-            valid_until_ms: api.live.time_ms()? + 10_000,
+            valid_until_ms: api.live.time_ms()? + MARKER_VALIDITY_MS,
             topic: Some(marker_topic()?),
             data: b"{}".to_vec(),
         };

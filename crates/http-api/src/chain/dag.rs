@@ -58,7 +58,8 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let genesis = own_genesis(&api)?;
-    // A restored chain starts with empty lanes, as a new one does.
+    // `opening` is the sequence before this chain's first record. Until that record, all lanes are
+    // empty, also in a chain that was restored from another.
     if newest <= genesis.opening() {
         return Ok(Json(TipList { sequence: newest.0, tips: Vec::new() }));
     }
@@ -107,6 +108,7 @@ async fn one_vertex(
     let Path((author, height)) = path.map_err(bad_path)?;
     let (lane, height) = vertex(&format!("{author}/{height}"))?;
 
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let ordered = api.ledger.ordered(lane, height).await?;
     is_kept(&api, "height", Some(ordered))?;

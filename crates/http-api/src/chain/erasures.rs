@@ -76,6 +76,7 @@ async fn list_erasures(
     let to = sequence("to", to.as_deref())?;
 
     // The whole range must be here: neither deleted by retention, nor ahead of this server.
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let notices = api.stale_notices();
     let first = api.ledger.first()?;

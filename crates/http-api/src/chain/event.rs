@@ -66,6 +66,7 @@ async fn read_stored(
         {
             Ok(read(&payload.data))
         }
+        // An executed payload without bytes has been erased.
         Lookup::Void(position)
             if position.outcome == Outcome::Executed
                 && allowed_by_id(
@@ -158,7 +159,9 @@ async fn get_entry(
         let part = part.map_err(|_| io::Error::other("a part of the event cannot be read"))?;
         hasher.update(&part);
         sent += part.len();
-        if sent >= size && (sent > size || hex::encode(hasher.clone().finish()) != digest) {
+        let is_too_long = sent > size;
+        let ends_with_wrong_digest = sent == size && hex::encode(hasher.clone().finish()) != digest;
+        if is_too_long || ends_with_wrong_digest {
             return Err(io::Error::other("the parts do not match the digest of the entry"));
         }
         Ok(Bytes::from(part))

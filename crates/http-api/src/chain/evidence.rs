@@ -101,6 +101,7 @@ async fn one_evidence(
     let number = number("number", &text, 0..=MAX_INTEGER).map_err(|error| error.fix(hint))?;
     let first = usize::try_from(number).unwrap_or(usize::MAX);
 
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let list = api.live.evidence(first, 1).await?;
     let total = list.total;

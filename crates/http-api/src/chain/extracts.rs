@@ -1,15 +1,20 @@
 //! `GET /v1/extracts/{topic}`: serves an *extract*, the file that proves all payloads of a topic in
 //! a period.
 //!
-//! A *payload* is a client's bytes, and its *topic* is a label. The *chain* stores payloads in
-//! *records*: hash-linked batches, numbered by *sequence*. An extract holds a run of records, as
-//! *frames*, from before the period to after it. It also holds the *receipt* (signed proof) of a
-//! payload that *executed* (took effect) in the last record, which vouches for the whole run.
+//! The ledger (the *chain*) stores clients' *payloads* in *records*: hash-linked batches, numbered
+//! by *sequence*. An extract holds a run of consecutive records:
 //!
-//! A record is *final* once decided, but has a receipt only after a *quorum* of nodes has certified
-//! a *checkpoint* of it. The *margin* extends the run past the period, to include an *anchor*: a
-//! record hash that an auditor's *monitor* has noted. A restore starts a new chain, with a new
-//! *genesis* file, that continues the old one.
+//! ```text
+//! first record | records of the period | closing record | records of the margin
+//!            since                   until                            until + margin
+//! ```
+//!
+//! The records on both sides prove that nothing of the period is cut off. The period is *closed* if
+//! the run reaches `until`; otherwise the extract only claims to be complete up to its last record.
+//! The *receipt* (signed proof) of a payload in the last record vouches for the whole run, so that
+//! record must have *executed* (accepted) a payload.
+//!
+//! Names that end in `_ms` are times. Positions in the chain have the type `Sequence`.
 //!
 //! The first page fixes the records and has their receipt; the others hold frames. The server keeps
 //! no state between them, so any server can continue.
@@ -54,10 +59,12 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The largest margin, a week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
-/// The default margin of a server that a monitor polls: the default maximum delay, a poll every
-/// five minutes, and the tolerated skew.
-const MONITORED_MARGIN_MS: u64 = 21 * 60_000;
-/// A chain with a quorum certifies a record within a second, so one of this age may never be.
+/// The default margin of a server that an auditor's monitor polls for *anchors* (record hashes that
+/// it notes as evidence). It is long enough to include an anchor: the 15 minutes that an auditor by
+/// default allows until one covers an entry, 5 between two polls, and 1 of clock skew.
+const MONITORED_MARGIN_MS: u64 = (15 + 5 + 1) * 60_000;
+/// A record has receipts once a quorum of nodes has certified it, normally within a second. A
+/// record that has none at this age may never get any.
 const STALLED_AFTER_MS: u64 = 5_000;
 /// The most records that a chain decides after its stable checkpoint, with the default window.
 const MAX_UNCERTIFIED: u64 = 256;
@@ -126,7 +133,9 @@ async fn extract(
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
+
     let Path(name) = topic.map_err(bad_path)?;
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, EXTRACT)?;
@@ -139,6 +148,7 @@ async fn extract(
         pinned.map_or_else(|| Ok(unix_ms()), |(_, ms)| number("cursor", ms, 0..=MAX_INTEGER))?;
     let ends = [("since", query.since.as_deref()), ("until", query.until.as_deref())];
     let [since, until_ms] = period(ends, now_ms)?;
+    // A period is relative, as in `since=1h`, if another clock gives other ends.
     let is_relative = period(ends, 0) != Ok([since, until_ms]);
     let clock = if is_relative { format!("@{now_ms}") } else { String::new() };
 
@@ -150,6 +160,7 @@ async fn extract(
     };
 
     let mut notices = api.stale_notices();
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
@@ -172,7 +183,8 @@ async fn extract(
 }
 
 /// Returns the geneses of the server's chain and of those that it continues, newest first, as far
-/// as the server has them.
+/// as the server has them. A *genesis* is the file that defines a chain. A restore from a backup
+/// starts a new chain, whose sequences continue those of the old one.
 async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
     let mut chains = vec![own_genesis(api)?];
     while let Some(id) =
@@ -181,7 +193,8 @@ async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
         match api.ledger.older_genesis(id).await {
             Ok(Some(older)) => chains.push(older.genesis),
             Ok(None) => break,
-            // An extract of recent records needs neither this genesis nor the history reader.
+            // An extract of recent records needs neither this genesis nor the history reader,
+            // the service that reads it from the archive.
             Err(error) if HistoryFault::of(error.code()).is_some() => break,
             Err(error) => return Err(error),
         }
@@ -190,12 +203,12 @@ async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
 }
 
 /// Chooses the first and last record of the extract, and returns the file's header with the cursor
-/// of its first frame.
+/// of the first record.
 async fn first_page(
     api: &Api,
     topic: Topic,
-    since: Option<u64>,
-    until: Option<u64>,
+    since_ms: Option<u64>,
+    until_ms: Option<u64>,
     margin_ms: u64,
     form: Form,
     notices: &mut Notices,
@@ -203,49 +216,136 @@ async fn first_page(
     let chains = lineage(api).await?;
     let oldest_held = api.ledger.first()?;
 
-    // Only the first record of a chain proves by itself that no earlier one is in the period.
-    let opened = chains.iter().find(|genesis| genesis.opening().next() == oldest_held);
-    let earliest = opened.map(|genesis| {
-        genesis.origin.as_ref().map_or(0, |origin| origin.time_ms.saturating_add(1))
-    });
-    let since_ms = since.or(earliest).unwrap_or(0);
-    if let Some(until) = until.filter(|until| *until <= since_ms) {
-        return Err(bad("until", &until.to_string(), &format!("a time after {since_ms}")));
+    let chain_start_ms = chain_start_ms(&chains, oldest_held);
+    let since_ms = since_ms.or(chain_start_ms).unwrap_or(0);
+    if let Some(until_ms) = until_ms
+        && until_ms <= since_ms
+    {
+        return Err(bad("until", &until_ms.to_string(), &format!("a time after {since_ms}")));
+    }
+    // An end in the future counts as none, because entries before it may still arrive.
+    let until_ms = Bounds::passed(until_ms, unix_ms());
+    let bounds = Bounds::new(since_ms, until_ms, margin_ms);
+
+    // The records of the period are `period_start..period_end`.
+    let period_start = find_period_start(api, since_ms, oldest_held, chain_start_ms).await?;
+    let first_record = choose_first_record(api, bounds, &chains, period_start, oldest_held).await?;
+    let newest = *api.ledger.newest()?.borrow();
+    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let period_end = match until_ms {
+        Some(until_ms) => api.ledger.first_since(period_start, until_ms).await?,
+        None => newest.next(),
+    };
+
+    let (closing, mut receipt) = prove_last_record(api, period_start, period_end, notices).await?;
+    // A payload that was executed twice has the receipt of its first record.
+    let is_receipt_of_other_record = receipt.sequence.0 != closing.sequence;
+    // The header needs the genesis of each chain that the run touches.
+    let has_first_genesis = chains.iter().any(|genesis| first_sequence(genesis) <= first_record);
+    if is_receipt_of_other_record || !has_first_genesis {
+        return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
     }
 
-    // Find the first record. It precedes the period, to prove that nothing is cut off.
-    let until = Bounds::passed(until, unix_ms());
-    let bounds = Bounds::new(since_ms, until, margin_ms);
-    let start = if since_ms == 0 {
+    // If the period is closed, a later receipt extends the run into the margin.
+    let closed_until_ms = bounds.closed_by(closing.time_ms);
+    if closed_until_ms.is_some() && margin_ms > 0 {
+        let later = receipt_in_margin(api, bounds, &chains, &closing).await?;
+        receipt = later.unwrap_or(receipt);
+    }
+
+    let receipt = form.apply(api, receipt).await?;
+    let older = chains.iter().skip_while(|genesis| genesis.chain_id() != receipt.chain_id).skip(1);
+    let scope = Scope { topic, since_ms, until_ms: closed_until_ms };
+    // The header says whether an erasure order hides a payload of the period.
+    let proved_records = period_start..period_end.min(receipt.sequence.next());
+    let has_hidden = api.has_hidden(&scope.topic, proved_records).await?;
+
+    let mut bytes = Vec::new();
+    write_header_with(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>(), has_hidden)
+        .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
+    let cursor = Cursor { sequence: first_record, frames: 0, last: receipt.sequence };
+    Ok(Page { bytes, next: Some(cursor) })
+}
+
+/// Returns the sequence of a chain's first record: 1, or the one after the last record of the chain
+/// that it was restored from.
+fn first_sequence(genesis: &Genesis) -> Sequence {
+    genesis.opening().next()
+}
+
+/// Returns the time at which a chain began, if `oldest_held` is that chain's first record.
+///
+/// A period from that time on needs no record before it, because the genesis proves that there is
+/// none. `None` means that no known chain begins there, so older records have been deleted.
+fn chain_start_ms(chains: &[Genesis], oldest_held: Sequence) -> Option<u64> {
+    let genesis = chains.iter().find(|genesis| first_sequence(genesis) == oldest_held)?;
+    Some(genesis.origin.as_ref().map_or(0, |origin| origin.time_ms.saturating_add(1)))
+}
+
+/// Returns the first record of the period. Fails if the server cannot prove that no earlier record
+/// belongs to the period too.
+async fn find_period_start(
+    api: &Api,
+    since_ms: u64,
+    oldest_held: Sequence,
+    chain_start_ms: Option<u64>,
+) -> Result<Sequence, ApiError> {
+    let period_start = if since_ms == 0 {
         oldest_held
     } else {
         api.ledger.first_since(oldest_held, since_ms).await?
     };
-    if start <= oldest_held && earliest.is_none_or(|earliest| since_ms < earliest) {
-        return Err(api.ledger.pruned_error("since", oldest_held).fix(
-            "an extract needs its period and the record before it; choose a later start, or make \
-             it from a backup",
-        ));
+
+    let holds_earlier_record = period_start > oldest_held;
+    let needs_no_earlier_record = chain_start_ms.is_some_and(|start_ms| start_ms <= since_ms);
+    if holds_earlier_record || needs_no_earlier_record {
+        return Ok(period_start);
     }
-    let mut first = Sequence(start.0.saturating_sub(1)).max(oldest_held);
-    if first < start {
-        let opening = chains.iter().map(Genesis::opening).find(|opening| *opening < first);
-        let lowest = opening.map_or(oldest_held, |last| last.next().max(oldest_held));
-        first = find_start_record(api, bounds, first, lowest).await?;
+    Err(api.ledger.pruned_error("since", oldest_held).fix(
+        "an extract needs its period and the record before it; choose a later start, or make it \
+         from a backup",
+    ))
+}
+
+/// Returns the extract's first record.
+///
+/// That is the last record before the period that executed a payload. The search for it stops at
+/// the first record of a chain, which can also start an extract, and at the oldest record here.
+async fn choose_first_record(
+    api: &Api,
+    bounds: Bounds,
+    chains: &[Genesis],
+    period_start: Sequence,
+    oldest_held: Sequence,
+) -> Result<Sequence, ApiError> {
+    if period_start <= oldest_held {
+        return Ok(oldest_held);
     }
 
-    // Find the last record, and a receipt from it.
-    let newest = *api.ledger.newest()?.borrow();
-    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
-    let end = match until {
-        Some(until) => api.ledger.first_since(start, until).await?,
-        None => newest.next(),
-    };
-    let (record, id) = last_record(api, start, end).await?;
+    let before_period = Sequence(period_start.0 - 1);
+    // `chains` is newest first, so this finds the chain that `before_period` belongs to.
+    let chain_first = chains.iter().map(first_sequence).find(|first| *first <= before_period);
+    let lowest = chain_first.map_or(oldest_held, |first| first.max(oldest_held));
+    find_start_record(api, bounds, before_period, lowest).await
+}
+
+/// Returns the record that ends the extract unless a margin follows, with a receipt for it.
+///
+/// If the chain has stalled within the period, its newest records get no receipts. The extract then
+/// ends earlier, and `notices` gets a warning.
+async fn prove_last_record(
+    api: &Api,
+    period_start: Sequence,
+    period_end: Sequence,
+    notices: &mut Notices,
+) -> Result<(RecordView, Receipt), ApiError> {
+    let (record, id) = last_record(api, period_start, period_end).await?;
     let target = record.sequence;
-    let is_old = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
-    let (record, mut receipt) = if target < end.0 && is_old {
-        newest_provable(api, start, record, id).await?
+
+    let is_in_period = target < period_end.0;
+    let may_have_stalled = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
+    let (record, receipt) = if is_in_period && may_have_stalled {
+        newest_provable(api, period_start, record, id).await?
     } else {
         (record, await_receipt(api, id).await?)
     };
@@ -258,32 +358,17 @@ async fn first_page(
         );
         notices.warnings.push(Notice::new("unproved_records", message));
     }
-    if receipt.sequence.0 != record.sequence
-        || chains.iter().all(|genesis| genesis.opening() >= first)
-    {
-        return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
-    }
-
-    // If the period is closed, extend the records into the margin.
-    let until_ms = bounds.closed_by(record.time_ms);
-    if until_ms.is_some() && margin_ms > 0 {
-        let later = receipt_in_margin(api, bounds, &chains, &record).await?;
-        receipt = later.unwrap_or(receipt);
-    }
-
-    let receipt = form.apply(api, receipt).await?;
-    let older = chains.iter().skip_while(|genesis| genesis.chain_id() != receipt.chain_id).skip(1);
-    let scope = Scope { topic, since_ms, until_ms };
-    let mut bytes = Vec::new();
-    let has_erased = api.has_hidden(&scope.topic, start..end.min(receipt.sequence.next())).await?;
-    write_header_with(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>(), has_erased)
-        .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
-    Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
+    Ok((record, receipt))
 }
 
-/// Returns whether a record can start or end the extract, given that it does not open its chain.
-fn position(bounds: Bounds, record: &RecordView, end_ms: Option<u64>) -> Position {
-    bounds.position(record.time_ms, executed_in(record).is_some(), false, end_ms)
+/// Returns whether a record can start the extract (it precedes the period) or end it (it is not
+/// past the margin). Either needs an executed payload. `closing_ms` is the closing record's time.
+///
+/// It assumes that the record is not the first of its chain; the callers handle that case.
+fn position(bounds: Bounds, record: &RecordView, closing_ms: Option<u64>) -> Position {
+    let has_executed = executed_in(record).is_some();
+    let opens_chain = false;
+    bounds.position(record.time_ms, has_executed, opens_chain, closing_ms)
 }
 
 /// Searches backwards from `from` for a record that can start the extract. Returns `lowest` if it
@@ -320,15 +405,18 @@ async fn receipt_in_margin(
 ) -> Result<Option<Receipt>, ApiError> {
     let last = Sequence(closing.sequence);
     let end = api.ledger.first_since(last, bounds.limit_ms()).await?;
-    let restores =
-        chains.iter().map(|genesis| genesis.opening().next()).filter(|first| *first > last);
+    // The margin stops before the first record of a restored chain.
+    let restores = chains.iter().map(first_sequence).filter(|first| *first > last);
     let margin = last.next().0..restores.fold(end, Sequence::min).0;
 
     for sequence in margin.rev().take(Bounds::MAX_SEARCHED) {
         let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
         let Some(record) = page.records.pop() else { continue };
         let can_end = position(bounds, &record, Some(closing.time_ms)) == Position::End;
-        let Some(id) = executed_in(&record).filter(|_| can_end) else { continue };
+        if !can_end {
+            continue;
+        }
+        let Some(id) = executed_in(&record) else { continue };
 
         match await_receipt(api, id).await {
             Ok(receipt) if receipt.sequence.0 == sequence => return Ok(Some(receipt)),
@@ -350,7 +438,7 @@ async fn newest_provable(
     id: Hash,
 ) -> Result<(RecordView, Receipt), ApiError> {
     let earlier = async {
-        // A chain with a quorum responds before the search starts.
+        // With a quorum, the newest receipt arrives during this sleep, and no search is needed.
         tokio::time::sleep(PROBE_TIMEOUT).await;
         let prove = |last: u64| async move {
             let (record, id) = first_with_payload(api, (start.0..=last).rev()).await.ok()??;

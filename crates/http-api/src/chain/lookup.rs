@@ -106,9 +106,12 @@ async fn look_up(
             return Ok((StatusCode::ACCEPTED, Json(PayloadStatus::pending(&hash))).into_response());
         }
         Lookup::Final { place: position, payload } => (position, Some(payload)),
+        // The payload has an outcome, but its bytes are unavailable.
         Lookup::Void(position) => (position, None),
     };
 
+    // Without the bytes, the topic costs a read of the record. It is needed for a caller with
+    // restricted topics, and before an erased payload is reported.
     let topic = match &payload {
         Some(payload) => payload.topic.as_ref().map(|topic| topic.as_str().to_owned()),
         None if topics.is_some() || position.outcome == Outcome::Executed => {
@@ -117,6 +120,7 @@ async fn look_up(
         None => None,
     };
     if !allowed_by_id(topics.as_deref(), resolved.as_deref(), topic.as_deref()) {
+        // This is the error for an unknown id, and has nothing to do with erasure.
         return Err(api.ledger.hidden_payload(hash).await);
     }
 

@@ -53,6 +53,7 @@ async fn proposal(
     let sequence = path_sequence(text)?;
     check_retained(&api, sequence)?;
 
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;

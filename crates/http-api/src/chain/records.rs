@@ -2,9 +2,8 @@
 //!
 //! The *chain* is the ledger's history. A *record* is one batch of it that the nodes agreed on,
 //! numbered by *sequence*. It lists *payloads* (clients' byte strings), each with an optional
-//! *topic* (a label, on which read permissions depend). Payloads arrive in *vertices*, the blocks
-//! of one node, which are addressed by that node's *lane* and a height. *Retention* deletes
-//! (*prunes*) the oldest records.
+//! *topic* (a label, on which read permissions depend). *Retention* deletes (*prunes*) the oldest
+//! records, and may do so in the middle of a request.
 //!
 //! Invariant: a stream holds at most one page of records, and reads the next only when its reader
 //! has consumed that. A slow reader is therefore slowed down and misses nothing. A reader that was
@@ -126,17 +125,60 @@ fn filter_payloads(page: &mut RecordPage, topics: Option<&TopicGrant>, requested
 
 /// Fails if the record `from` is pruned here. The response would otherwise omit it silently.
 ///
-/// Read the first retained sequence before this call, because retention may delete more between the
-/// two reads.
+/// A caller that also reads `ledger.first()` must do so before this call. In the other order,
+/// retention could advance after the check, and the caller would skip records unnoticed.
 pub(crate) fn is_kept(
     api: &Api,
     field: &'static str,
     from: Option<Sequence>,
 ) -> Result<(), ApiError> {
-    match api.ledger.pruned()?.filter(|first| from.is_some_and(|from| from < *first)) {
-        Some(first) => Err(api.ledger.pruned_error(field, first)),
-        None => Ok(()),
+    match (api.ledger.pruned()?, from) {
+        (Some(first), Some(from)) if from < first => Err(api.ledger.pruned_error(field, first)),
+        _ => Ok(()),
     }
+}
+
+/// Returns the first record of a list: the latest of those that the parameters `from`, `time` and
+/// `vertex` name, and at least `first`, the oldest one here.
+///
+/// It fails if `time` or `vertex` may name a pruned record. The caller has checked `from`.
+async fn page_start(
+    api: &Api,
+    from: Option<Sequence>,
+    first: Sequence,
+    time_text: Option<&str>,
+    vertex_text: Option<&str>,
+) -> Result<Sequence, ApiError> {
+    let from = from.unwrap_or(Sequence(1));
+    let mut start = from.max(first);
+
+    if let Some(text) = time_text {
+        let time_ms = time("time", text)?;
+        start = api.ledger.first_since(start, time_ms).await?;
+        // If even the oldest record is not before that time, pruned ones may not be either. The
+        // list is then complete only if `from` excludes the pruned ones.
+        let may_reach_pruned = start <= api.ledger.first()?;
+        let must_be_kept = if may_reach_pruned { Some(from) } else { None };
+        is_kept(api, "time", must_be_kept)?;
+    }
+
+    // A vertex is a block of payloads from one node, addressed by that node (its lane) and a
+    // height. `ordered` is the record that includes it.
+    if let Some(text) = vertex_text {
+        let (lane, height) = vertex(text)?;
+        let ordered = api.ledger.ordered(lane, height).await?;
+        is_kept(api, "vertex", Some(ordered))?;
+        start = start.max(ordered);
+    }
+    Ok(start)
+}
+
+/// Returns the record after the one that the header `Last-Event-ID` names, if there is that header.
+fn resume_sequence(headers: &HeaderMap) -> Result<Option<Sequence>, ApiError> {
+    let Some(value) = headers.get(LAST_EVENT_ID) else { return Ok(None) };
+    let text = String::from_utf8_lossy(value.as_bytes());
+    let last = number("Last-Event-ID", &text, 0..=MAX_INTEGER)?;
+    Ok(Some(Sequence(last).next()))
 }
 
 /// Lists records in order.
@@ -171,28 +213,14 @@ async fn list(
     let limit =
         query.limit.map_or(Ok(PAGE_RECORDS), |text| number("limit", &text, 1..=PAGE_RECORDS))?;
 
-    // The page starts at the latest of `from`, `time` and `vertex`.
-    let is_oldest = from.is_none() && query.time.is_none() && query.vertex.is_none();
-    let mut start = from.unwrap_or(Sequence(1)).max(first);
-    if let Some(text) = &query.time {
-        let time_ms = time("time", text)?;
-        start = api.ledger.first_since(start, time_ms).await?;
-        // Records before the oldest one that is here by now may be meant, too.
-        let from = from.unwrap_or(Sequence(1));
-        is_kept(&api, "time", (start <= api.ledger.first()?).then_some(from))?;
-    }
-    if let Some(text) = &query.vertex {
-        let (lane, height) = vertex(text)?;
-        let ordered = api.ledger.ordered(lane, height).await?;
-        is_kept(&api, "vertex", Some(ordered))?;
-        start = start.max(ordered);
-    }
-
+    let start =
+        page_start(&api, from, first, query.time.as_deref(), query.vertex.as_deref()).await?;
     let read = |start| api.ledger.records(start, limit as usize, topic.clone());
     let mut page = read(start).await;
     // Retention may delete the oldest records during the read. A caller that named no beginning
     // then gets the oldest ones that are left.
-    if is_oldest && page.is_err() && api.ledger.first()? > start {
+    let names_no_start = from.is_none() && query.time.is_none() && query.vertex.is_none();
+    if names_no_start && page.is_err() && api.ledger.first()? > start {
         page = read(api.ledger.first()?).await;
     }
     let mut page = page?;
@@ -255,6 +283,7 @@ async fn one_record(
     let requested = path_sequence(text)?;
     check_retained(&api, requested)?;
 
+    // A server that is catching up turns "not found" into "not current".
     let absence = api.absence()?;
     let mut page = api.ledger.records(requested, 1, None).await?;
     filter_payloads(&mut page, topics.as_deref(), None);
@@ -307,13 +336,12 @@ async fn follow(
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, STREAM)?;
 
-    let last = headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let last = last.map(|text| number("Last-Event-ID", &text, 0..=MAX_INTEGER)).transpose()?;
-    let after = last.map(|last| Sequence(last).next());
-    let from = after.or(sequence("from", query.from.as_deref())?);
-    let is_new = from.is_none();
+    // A client that reconnects repeats its first `from`, so the header takes precedence.
+    let resume_at = resume_sequence(&headers)?;
+    let from = resume_at.or(sequence("from", query.from.as_deref())?);
+    let starts_with_next_record = from.is_none();
     let first = api.ledger.first()?;
-    is_kept(&api, if after.is_some() { "Last-Event-ID" } else { "from" }, from)?;
+    is_kept(&api, if resume_at.is_some() { "Last-Event-ID" } else { "from" }, from)?;
     let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
 
     let newest = api.ledger.newest()?;
@@ -328,7 +356,8 @@ async fn follow(
     })?;
 
     // The binary forms have all payloads of a record, so they cannot be filtered by topic.
-    let form = StreamForm::requested(&headers).filter(|_| topic.is_none() && topics.is_none());
+    let is_filtered = topic.is_some() || topics.is_some();
+    let form = if is_filtered { None } else { StreamForm::requested(&headers) };
     let follower = Follower {
         form,
         api: api.detached(),
@@ -348,7 +377,7 @@ async fn follow(
     };
 
     // Without this id, a reader whose stream breaks before the first record would miss some.
-    let begin = is_new.then(|| Ok(Bytes::from(format!("id: {}\n\n", from.0 - 1))));
+    let begin = starts_with_next_record.then(|| Ok(Bytes::from(format!("id: {}\n\n", from.0 - 1))));
     let events = stream::iter(begin).chain(stream::unfold(follower, |mut follower| async move {
         let piece = follower.piece().await?;
         Some((Ok::<Bytes, Infallible>(piece), follower))
@@ -362,7 +391,8 @@ async fn follow(
     Ok((response_headers, Body::from_stream(events)).into_response())
 }
 
-/// The state of one stream.
+/// The state of one stream. It encodes a batch of records as server-sent events, and hands those to
+/// the connection in *pieces* of at most [`PIECE_BYTES`].
 struct Follower {
     /// The encoding of the events, unless that is JSON.
     form: Option<StreamForm>,
@@ -378,6 +408,7 @@ struct Follower {
     access: Option<AccessCheck>,
     /// When the stream last ran `access`.
     access_checked_at: Instant,
+    /// The ledger's newest record, or `None` once the server is stopping.
     newest: watch::Receiver<Option<Sequence>>,
     deadline: Instant,
     /// The part of the last events that is still to be sent.
@@ -468,7 +499,8 @@ impl Follower {
                 }
             }
 
-            // The chain may grow for long before it reaches the beginning of the stream.
+            // Wait for a new record. The timeout counts from `started`, because records before
+            // `self.next` also wake this loop, and must not delay the keep-alive comment.
             let idle_timeout = KEEP_ALIVE_INTERVAL.saturating_sub(started.elapsed()).min(remaining);
             let changed = tokio::select! {
                 changed = tokio::time::timeout(idle_timeout, self.newest.changed()) => changed,
@@ -513,7 +545,8 @@ impl Follower {
         }
 
         self.next = next;
-        // One small record says little of the next ones.
+        // The next batch should fill one piece. It at most doubles, because a few small records
+        // say little about the size of the next ones.
         let fill = PIECE_BYTES * records / events.len();
         self.batch_size = fill.min(2 * limit).clamp(1, PAGE_RECORDS as usize);
         Ok(charge.hold(events))

@@ -98,7 +98,9 @@ pub(crate) fn lacking_advice(lacking: &Lacking) -> Option<Notice> {
 /// In KQL, `actor` is a member of the event. If no event has one, the derived field is probably
 /// meant.
 fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
-    search.event.query.as_ref().filter(|query| query.syntax() == Syntax::Kql)?;
+    if search.event.query.as_ref()?.syntax() != Syntax::Kql {
+        return None;
+    }
 
     let absent = lacking.iter().filter(|missing| !missing.elsewhere);
     let mut names = absent.filter_map(|missing| missing.field.strip_prefix('/'));
@@ -111,7 +113,11 @@ impl Api {
     /// Returns advice if the start of a period is missing because its records have expired as
     /// planned, and are not lost.
     pub(crate) fn expiry_advice(&self, has_start: bool) -> Option<Notice> {
-        let first = self.ledger.first().ok().filter(|_| !has_start)?;
+        let first = self.ledger.first().ok()?;
+        if has_start {
+            return None;
+        }
+
         let has_expired = self.ledger.pruned_error("from", first).code() == "records_expired";
         let message = format!("the records before {first} have expired as planned");
         has_expired.then(|| Notice::new("records_expired", message))
@@ -131,7 +137,9 @@ impl Api {
 
         let Notices { warnings, advice } = notices;
         warnings.extend(forbidden_topics(search, page.grant));
-        if page.is_empty && page.since_ms.max(search.event.since_ms) > Some(unix_ms()) {
+        // A period in the future explains an empty result, so no other advice is needed.
+        let latest_start_ms = page.since_ms.max(search.event.since_ms);
+        if page.is_empty && latest_start_ms > Some(unix_ms()) {
             let list = if page.is_listing { warnings } else { advice };
             list.push(future_period());
             return;
@@ -163,7 +171,8 @@ impl Api {
             Notice::new("digests_only", message)
         }));
 
-        // Clients show a warning instead of their own about pruned records.
+        // A client shows the server's warnings instead of its own note on pruned records. So if
+        // there is any warning, one of them has to mention those records.
         if !page.has_whole_period && !warnings.is_empty() {
             let message = format!("the server holds no records before {}", search.from);
             warnings.insert(0, Notice::new("pruned", message));

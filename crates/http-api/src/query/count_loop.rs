@@ -55,6 +55,7 @@ async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
         untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
 
     // The budget may end the two pages at different records. The longer is then counted again.
+    // Each round shortens the range, so the loop ends.
     let mut next = None;
     let (mut page, left_out) = loop {
         let untimed_page = fetch(left_out.clone()).await?;
@@ -79,6 +80,23 @@ async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
 
 fn group_rows(counts: &Counts) -> usize {
     counts.groups.as_ref().map_or(0, |groups| groups.rows.len())
+}
+
+/// Returns whether a response should end, because another page could make its histogram, its values
+/// or its groups outgrow their limits.
+fn is_full(counts: &Counts) -> bool {
+    let has_many_intervals = counts.histogram.len() >= MAX_INTERVALS;
+    let has_many_groups = group_rows(counts) >= ENDING_GROUPS;
+    let has_many_values = counts.fields.iter().any(|field| field.values.len() >= Counts::MAX_TOP);
+    if has_many_intervals || has_many_groups || has_many_values {
+        return true;
+    }
+
+    let values = counts.fields.iter().flat_map(|field| &field.values);
+    let groups = counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
+    let group_values = groups.iter().flat_map(|group| group.values.iter().flatten());
+    let texts = values.map(|counted| &counted.value).chain(group_values);
+    texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
 }
 
 /// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
@@ -106,6 +124,7 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
 
     loop {
         let Some(page) = sizer.fetch(&mut scan, count).await? else {
+            // A large page failed, and is repeated with a smaller budget if there is time.
             if started.elapsed() >= COUNT_TIME {
                 return Ok(sum);
             }
@@ -114,7 +133,8 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
 
         // If the sum would drop groups, this page is left to the client's next request.
         let rows = group_rows(&sum.counts) + group_rows(&page.counts);
-        if sum.next.is_some() && rows > Groups::MAX_ROWS {
+        let has_earlier_page = sum.next.is_some();
+        if has_earlier_page && rows > Groups::MAX_ROWS {
             return Ok(sum);
         }
 
@@ -123,20 +143,7 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
         sum.next = page.next;
         sum.unreadable = sum.unreadable.or(page.unreadable);
 
-        let is_histogram_full = sum.counts.histogram.len() >= MAX_INTERVALS;
-        if sum.next.is_none() || is_histogram_full || started.elapsed() >= COUNT_TIME {
-            return Ok(sum);
-        }
-
-        // The response ends before its values or groups outgrow their limits.
-        let values = sum.counts.fields.iter().flat_map(|field| &field.values);
-        let groups = sum.counts.groups.as_ref().map_or(&[][..], |groups| &groups.rows);
-        let group_values = groups.iter().flat_map(|group| group.values.iter().flatten());
-        let texts = values.map(|counted| &counted.value).chain(group_values);
-        if groups.len() >= ENDING_GROUPS
-            || sum.counts.fields.iter().any(|field| field.values.len() >= Counts::MAX_TOP)
-            || texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
-        {
+        if sum.next.is_none() || started.elapsed() >= COUNT_TIME || is_full(&sum.counts) {
             return Ok(sum);
         }
         scan.search.cursor = sum.next;

@@ -88,7 +88,7 @@ async fn count(
     grant: Option<&TopicGrant>,
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
-    // Damaged records may be skipped only if the caller names no first record.
+    // Damaged records may be skipped only if the caller names no first record (`from` is 0).
     let may_skip = search.from == 0;
     let is_first = may_skip && search.cursor.is_none();
     let has_start = api.resolve(&mut search, period).await?;
@@ -109,7 +109,8 @@ async fn count(
     let (scanned, (lacking, unrecognized)) = join(counting, checks).await;
 
     let (scanned, unchecked) = match scanned {
-        // Older nodes refuse the second scan, and it may need records that the count does not.
+        // A filter on the event time needs a second scan, for the events that name no time. Older
+        // nodes reject that scan, and it may need further records, so this retries without it.
         Err(_) if untimed.is_some() => {
             let message = "the server could not count the events that name no event time";
             let unchecked = Notice::new("fields_unchecked", message);
@@ -118,7 +119,9 @@ async fn count(
         scanned => (scanned?, None),
     };
     let mut counts = scanned.counts;
-    if let Some(sequence) = scanned.unreadable.filter(|_| !may_skip) {
+    if let Some(sequence) = scanned.unreadable
+        && !may_skip
+    {
         return Err(api.ledger.unreadable_error(sequence));
     }
 
@@ -183,6 +186,7 @@ async fn count_entries(
     caller: Option<Extension<Caller>>,
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
 
     let mut range = Period::default();

@@ -90,6 +90,8 @@ async fn follow_entries(
 
     let newest = api.ledger.newest()?;
     let executed = newest.borrow().ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    // A `from` of 0 means that the request names no first record. Without a cursor either, the
+    // stream starts after the newest record.
     let mut position = match (search.cursor, search.from) {
         (None, 0) => end_of(executed.0),
         (None, from) => end_of(from - 1),
@@ -209,7 +211,9 @@ impl Follower {
     /// Searches one page up to `newest`, formats its events, and advances the position.
     async fn read(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
         let Cursor { sequence, index } = self.position;
-        self.search.from = sequence + u64::from(index == u32::MAX);
+        // `end_of` marks a record that has been sent in full.
+        let is_record_done = index == u32::MAX;
+        self.search.from = if is_record_done { sequence + 1 } else { sequence };
         self.search.to = newest.0;
         self.search.cursor = Some(self.position);
         let Matches { found, is_other_version } = self.api.locate(&self.search).await?;
@@ -218,7 +222,8 @@ impl Follower {
         }
 
         let mut events = String::new();
-        if is_other_version && !std::mem::replace(&mut self.has_warned, true) {
+        if is_other_version && !self.has_warned {
+            self.has_warned = true;
             events += &format!(": {OLDER_WARNING}\n");
         }
         if found.unevaluated > 0 {

@@ -115,8 +115,10 @@ async fn export_entries(
     topics: Option<Extension<TopicGrant>>,
     access: Option<Extension<AccessCheck>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
-    // Smaller steps would only repeat work here, unless a gateway waits for each page of its nodes.
+    // A node reads whole pages (unpaced), because splitting them into small timed requests would
+    // only repeat work. A gateway, which prefers scans, waits for each page and so is paced.
     api.is_unpaced = !api.ledger.prefers_scans();
 
     let mut range = Period::default();
@@ -145,22 +147,18 @@ async fn export_entries(
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
     let (rules, profiles) = api.mapping(&search);
     let table = Arc::new(Table::new(format, &layout.column).with_profiles(profiles));
-    // Sorting by event time looks up the event at the cursor.
+    // If the index has all columns, the backend lists their values instead of the events. That does
+    // not work in the order of event times, which needs the event at the cursor.
     let is_in_record_order = matches!(position, Position::Recorded(_));
-    let of_values = table.listing_of_values(&search, &rules).filter(|_| is_in_record_order);
+    let of_values =
+        if is_in_record_order { table.listing_of_values(&search, &rules) } else { None };
     search.listing = of_values.unwrap_or_else(|| table.listing());
     let is_framed =
         headers.get(header::ACCEPT).is_some_and(|accept| accept == ExportFrame::MEDIA_TYPE);
     let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
     let period = period(ends, now_ms)?;
 
-    let slot = api.streams.acquire(caller_of(caller));
-    let slot =
-        slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
-    let mut reserved = api.exporting.charge(slot.caller);
-    if !reserved.grow(RESERVED_BYTES) {
-        return Err(ApiError::overloaded("this server has reached its limit of exports"));
-    }
+    let (slot, reserved) = admit(&api, caller)?;
 
     // The first page is read before the response begins, because it decides the headers.
     let (mut first, (lacking, unrecognized), mut search, has_start) = retry_from_first(|| async {
@@ -174,18 +172,21 @@ async fn export_entries(
     })
     .await?;
 
-    // An event that exceeds a bound of decoding gets a warning, because any sender can write one.
-    // What is still unevaluated without the bounds has exceeded a profile's budget, and fails.
+    // An event is unevaluated for one of two causes. A bound of decoding must only give a warning,
+    // because any sender can write such an event. A profile's work limit must fail the export. To
+    // tell them apart, the page is read again with the bounds ignored, and `load_page` fails if
+    // events are still unevaluated.
     let unevaluated = first.0.found.unevaluated;
-    // Without a filter on the event, the search must stay one that reads no events.
-    // The reader of frames goes on with pages instead, which count every such event.
-    let may_ignore_bounds = search.event.is_revised() && !is_framed;
+    // Setting the flag must not make a search read events that otherwise reads none.
+    let filters_on_events = search.event.is_revised();
+    // A reader of frames falls back on pages of `/v1/entries`, which count each unevaluated event.
+    let may_ignore_bounds = filters_on_events && !is_framed;
     if unevaluated > 0 {
         search.event.ignores_bounds = may_ignore_bounds;
         first = api.locate_sorted(&search, position.clone()).await?;
     }
 
-    // Pruned records have their own header.
+    // `has_whole_period` is true because `X-Creto-Complete` reports pruned records instead.
     let since_ms = period[0];
     let is_empty = first.0.found.entries.is_empty();
     let page = FirstPage {
@@ -232,36 +233,38 @@ async fn export_entries(
     };
     export.load_page(first).await?;
 
-    // A failure in the first chunk still gets a status.
-    let start = if is_framed {
-        [None, export.frame().await?]
-    } else {
-        [Some(header), if export.pending.is_empty() { None } else { export.chunk().await? }]
-    };
-    export.has_responded = true;
-
-    let start = stream::iter(start.into_iter().flatten().map(Ok));
-    let chunks = stream::try_unfold(export, move |mut export| async move {
-        let chunk = if is_framed { export.next_frame().await } else { export.chunk().await };
-        Ok(chunk?.map(|chunk| (chunk, export)))
-    });
-    let chunks = chunks.map_err(|error: ApiError| {
-        tracing::warn!(?error, "an export was aborted");
-        io::Error::other(Problem::from(&error).detail)
-    });
-
-    let (content_type, disposition) = match format {
-        _ if is_framed => (ExportFrame::MEDIA_TYPE, "attachment"),
-        TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
-        _ => ("text/csv; charset=utf-8", "attachment; filename=entries.csv"),
-    };
+    let body = export.into_body(header, is_framed).await?;
+    let (content_type, disposition) = content_headers(format, is_framed);
     let head = [
         (header::CONTENT_TYPE, content_type),
         (header::CONTENT_DISPOSITION, disposition),
         (HeaderName::from_static("x-accel-buffering"), "no"),
         (HeaderName::from_static("x-creto-complete"), if has_start { "true" } else { "false" }),
     ];
-    Ok((head, echo, notices.headers(), Body::from_stream(start.chain(chunks))).into_response())
+    Ok((head, echo, notices.headers(), body).into_response())
+}
+
+/// Takes one of the server's stream slots, and reserves the export's memory. Both happen before the
+/// response begins, so that overload gives a status instead of an aborted body.
+fn admit(api: &Api, caller: Option<Extension<Caller>>) -> Result<(StreamSlot, Charge), ApiError> {
+    let slot = api.streams.acquire(caller_of(caller));
+    let slot =
+        slot.ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
+
+    let mut reserved = api.exporting.charge(slot.caller);
+    if !reserved.grow(RESERVED_BYTES) {
+        return Err(ApiError::overloaded("this server has reached its limit of exports"));
+    }
+    Ok((slot, reserved))
+}
+
+/// Returns the `Content-Type` and the `Content-Disposition` of an export.
+const fn content_headers(format: TableFormat, is_framed: bool) -> (&'static str, &'static str) {
+    match format {
+        _ if is_framed => (ExportFrame::MEDIA_TYPE, "attachment"),
+        TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
+        _ => ("text/csv; charset=utf-8", "attachment; filename=entries.csv"),
+    }
 }
 
 /// The request for the next page, which ends when the client leaves.
@@ -334,6 +337,30 @@ struct Export {
 }
 
 impl Export {
+    /// Returns the response body: frames, or else the table's `header` and chunks of lines.
+    ///
+    /// It assumes that the first page is loaded. The first chunk is written here, so that a failure
+    /// in it still gets a status.
+    async fn into_body(mut self, header: Bytes, is_framed: bool) -> Result<Body, ApiError> {
+        let start = if is_framed {
+            [None, self.frame().await?]
+        } else {
+            [Some(header), if self.pending.is_empty() { None } else { self.chunk().await? }]
+        };
+        self.has_responded = true;
+
+        let start = stream::iter(start.into_iter().flatten().map(Ok));
+        let chunks = stream::try_unfold(self, move |mut export| async move {
+            let chunk = if is_framed { export.next_frame().await } else { export.chunk().await };
+            Ok(chunk?.map(|chunk| (chunk, export)))
+        });
+        let chunks = chunks.map_err(|error: ApiError| {
+            tracing::warn!(?error, "an export was aborted");
+            io::Error::other(Problem::from(&error).detail)
+        });
+        Ok(Body::from_stream(start.chain(chunks)))
+    }
+
     /// Makes a page the current one, and requests the next while this one is written.
     async fn load_page(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
         if let Some(sequence) = page.found.unreadable {
@@ -359,12 +386,15 @@ impl Export {
 
         let entries = page.found.entries;
         let (rules, profiles) = self.api.mapping(&self.search);
-        self.rules = self.table.has_derived_fields().then_some(rules);
+        let needs_fields = self.table.has_derived_fields();
         let is_costly = !profiles.is_empty() || entries.iter().any(ListedEntry::is_in_parts);
 
         // Costly fields are derived now, off the runtime's threads. Cheap ones wait for their line.
-        if self.rules.take_if(|_| is_costly).is_some() {
-            // Each call has one budget for large events, and a binary page exceeds the limit.
+        self.rules = if needs_fields && !is_costly { Some(rules) } else { None };
+        if needs_fields && is_costly {
+            // `describe` limits the bytes of large events per call, and a binary page may have more
+            // than `search.limit` entries, so each call gets at most that many. Entries that are
+            // listed by their values need no call.
             let mut entries = entries.into_iter().peekable();
             while entries.len() > 0 {
                 let with_values =
@@ -389,7 +419,8 @@ impl Export {
         let Some(mut next) = self.next.take() else { return Ok(false) };
         let mut page = next.page().await?;
 
-        // The export goes on, so that no sender can keep the other matches from a reader.
+        // At the first unevaluated event, the page is read again with the bounds of decoding
+        // ignored. Failing here would let any sender keep the later matches from a reader.
         let has_unevaluated = page.0.found.unevaluated > 0;
         if has_unevaluated && self.may_ignore_bounds && !self.search.event.ignores_bounds {
             self.search.event.ignores_bounds = true;

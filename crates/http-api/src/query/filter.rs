@@ -1,14 +1,13 @@
 //! Parses the query string that searches, counts, exports and streams share into a `Search`.
 //!
 //! These routes read *entries*: stored events with their metadata, each under a *topic* (a label).
-//! Entries lie in *records*, the ledger's batches, which are numbered by *sequence*. *Fields* such
-//! as the actor are derived from an event by *rules* (a JSON path for one topic) and *profiles*
-//! (the rules for one log format). An event is *unevaluated* if that exceeded a profile's work
-//! limit or a *bound* of decoding (its length or depth).
+//! *Fields* such as the actor are derived from an event by *rules* (a JSON path for one topic) and
+//! *profiles* (the rules for one log format).
 //!
-//! A *gateway* forwards a search to several nodes and compares their pages. It sends
-//! `fieldsVersion` and `revision`, so that a node whose release would match other entries rejects
-//! the request.
+//! A *gateway* forwards a search to several nodes and compares their pages, so all must match
+//! alike. It sends `fieldsVersion`, the version of the shipped profiles, and `revision`, which
+//! counts the corrections within that version. A node that would match otherwise rejects the
+//! request.
 
 use crate::{
     backend::{
@@ -227,36 +226,14 @@ impl Filter {
                 continue;
             }
 
-            let slot = match name.as_str() {
-                "q" => Some(&mut filter.q),
-                "syntax" => Some(&mut filter.syntax),
-                "now" => Some(&mut filter.now),
-                "fieldsVersion" => Some(&mut filter.fields_version),
-                "revision" => Some(&mut filter.revision),
-                "ignoreBounds" => Some(&mut filter.ignore_bounds),
-                "dateZone" => Some(&mut filter.date_zone),
-                "result" => Some(&mut filter.result),
-                "target" => Some(&mut filter.target),
-                "address" => Some(&mut filter.address),
-                "related" => Some(&mut filter.related),
-                "envelopeOnly" => Some(&mut filter.envelope_only),
-                "subjectPrefix" => Some(&mut filter.subject_prefix),
-                "actor" => Some(&mut filter.actor),
-                "action" => Some(&mut filter.action),
-                "outcome" => Some(&mut filter.outcome),
-                "eventSince" => Some(&mut filter.event_since),
-                "eventUntil" => Some(&mut filter.event_until),
-                "contains" => Some(&mut filter.contains),
-                "subject" => Some(&mut filter.subject),
-                "sender" => Some(&mut filter.sender),
-                "sha256" => Some(&mut filter.sha256),
-                "from" => Some(&mut filter.from),
-                "cursor" => Some(&mut filter.cursor),
-                _ => {
+            let slot = match filter.single_parameter(&name) {
+                Some(slot) => Some(slot),
+                None => {
                     others.iter_mut().find(|(other, _)| *other == name).map(|(_, slot)| &mut **slot)
                 }
             };
-            if slot.is_none_or(|slot| slot.replace(value).is_some()) {
+            let is_unknown_or_repeated = slot.is_none_or(|slot| slot.replace(value).is_some());
+            if is_unknown_or_repeated {
                 let names = others
                     .iter()
                     .map(|(name, _)| *name)
@@ -274,8 +251,45 @@ impl Filter {
             }
         }
 
+        filter.check_release()?;
+        Ok(filter)
+    }
+
+    /// Returns where the value of a shared parameter is stored, if it may occur only once.
+    fn single_parameter(&mut self, name: &str) -> Option<&mut Option<String>> {
+        match name {
+            "q" => Some(&mut self.q),
+            "syntax" => Some(&mut self.syntax),
+            "now" => Some(&mut self.now),
+            "fieldsVersion" => Some(&mut self.fields_version),
+            "revision" => Some(&mut self.revision),
+            "ignoreBounds" => Some(&mut self.ignore_bounds),
+            "dateZone" => Some(&mut self.date_zone),
+            "result" => Some(&mut self.result),
+            "target" => Some(&mut self.target),
+            "address" => Some(&mut self.address),
+            "related" => Some(&mut self.related),
+            "envelopeOnly" => Some(&mut self.envelope_only),
+            "subjectPrefix" => Some(&mut self.subject_prefix),
+            "actor" => Some(&mut self.actor),
+            "action" => Some(&mut self.action),
+            "outcome" => Some(&mut self.outcome),
+            "eventSince" => Some(&mut self.event_since),
+            "eventUntil" => Some(&mut self.event_until),
+            "contains" => Some(&mut self.contains),
+            "subject" => Some(&mut self.subject),
+            "sender" => Some(&mut self.sender),
+            "sha256" => Some(&mut self.sha256),
+            "from" => Some(&mut self.from),
+            "cursor" => Some(&mut self.cursor),
+            _ => None,
+        }
+    }
+
+    /// Fails if the request demands a version or a revision that this server does not match by.
+    fn check_release(&self) -> Result<(), ApiError> {
         // The code is `bad_query`, with which releases that do not know the parameter reject it.
-        if filter.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
+        if self.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
             let detail =
                 format!("the source profiles of this server have version {FIELDS_VERSION}");
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
@@ -283,14 +297,15 @@ impl Filter {
                 .fix("run one release on all servers, or leave out fieldsVersion"));
         }
 
-        let is_other_revision = match &filter.revision {
+        let is_other_revision = match &self.revision {
             // An earlier revision is accepted: its gateway has no other request to fall back on,
             // and accepts the page of either revision.
             Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
-            // A gateway that knows no revisions would accept the page of either release.
+            // A version without a revision comes from a gateway that knows no revisions. It would
+            // accept the page of either release, so a query that they read differently is rejected.
             None => {
-                filter.fields_version.is_some()
-                    && filter.query()?.is_some_and(|query| query.needs_revision())
+                self.fields_version.is_some()
+                    && self.query()?.is_some_and(|query| query.needs_revision())
             }
         };
         if is_other_revision {
@@ -299,11 +314,12 @@ impl Filter {
                 .field("revision")
                 .fix("run one release on all servers, or leave out fieldsVersion and revision"));
         }
-        Ok(filter)
+        Ok(())
     }
 
     /// Returns whether the request comes from an old gateway, which would show a page with
-    /// unevaluated events as complete.
+    /// unevaluated events as complete. An event is *unevaluated* if it exceeded a profile's work
+    /// limit or a *bound* of decoding (its length or depth).
     pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
         self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
     }
@@ -385,6 +401,34 @@ impl Filter {
         Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
     }
 
+    /// Returns the rules of the server and of the request that the search needs. A scan (a count or
+    /// a query) may need any of them, and other searches only those for the filtered fields.
+    fn field_rules(
+        &self,
+        rules: &Rules,
+        is_for_scan: bool,
+        has_event_period: bool,
+    ) -> Result<Vec<FieldRule>, ApiError> {
+        // A rule of the request replaces the server's for the same topic and field.
+        let mut rules = rules.fields.to_vec();
+        for text in &self.rule {
+            let rule: FieldRule =
+                text.parse().map_err(|fix| bad("rule", text, "is no rule", fix))?;
+            rules.retain(|other| (&other.topic, other.field) != (&rule.topic, rule.field));
+            rules.push(rule);
+        }
+
+        // Unneeded rules are dropped, so that nodes that know no rules still understand the search.
+        rules.retain(|rule| match rule.field {
+            _ if is_for_scan => true,
+            Field::Actor => self.actor.is_some(),
+            Field::Action => self.action.is_some(),
+            Field::Outcome => self.outcome.is_some() || self.result.is_some(),
+            Field::Time => has_event_period,
+        });
+        Ok(rules)
+    }
+
     /// Builds the filters on an event's content and fields, with the rules and profiles they need.
     fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
         let is_result = |text: &&str| ["success", "failure", "denied"].contains(text);
@@ -417,23 +461,8 @@ impl Filter {
             _ => Err(bad("field", text, "is not PATH=VALUE", "send one such as user.groups=ops")),
         };
 
-        // A rule of the request replaces the server's for the same topic and field.
-        let mut rules = rules.fields.to_vec();
-        for text in &self.rule {
-            let rule: FieldRule =
-                text.parse().map_err(|fix| bad("rule", text, "is no rule", fix))?;
-            rules.retain(|other| (&other.topic, other.field) != (&rule.topic, rule.field));
-            rules.push(rule);
-        }
-
-        // Unneeded rules are dropped, so that nodes that know no rules still understand the search.
-        rules.retain(|rule| match rule.field {
-            _ if is_for_scan => true,
-            Field::Actor => self.actor.is_some(),
-            Field::Action => self.action.is_some(),
-            Field::Outcome => self.outcome.is_some() || self.result.is_some(),
-            Field::Time => since_ms.or(until_ms).is_some(),
-        });
+        let has_event_period = since_ms.or(until_ms).is_some();
+        let rules = self.field_rules(rules, is_for_scan, has_event_period)?;
 
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
         let mut event = EventFilter {
@@ -458,6 +487,8 @@ impl Filter {
             ..EventFilter::default()
         };
 
+        // A filter on the raw content needs profiles only if one of them unwraps or decodes events,
+        // and so exposes further paths.
         let needs_layers =
             event.reads_content() && profiles.iter().any(|profile| profile.adds_paths());
         if is_for_scan || event.reads_fields() || needs_layers {
@@ -543,18 +574,19 @@ fn is_digest(text: &str) -> bool {
 pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
     let EventFilter { related, rules: own_rules, profiles, ignores_bounds, .. } =
         search.event.clone();
-    let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
-        || search.event
-            != EventFilter {
-                related,
-                rules: own_rules,
-                profiles,
-                ignores_bounds,
-                ..EventFilter::default()
-            };
+    // This filter has the search's settings, but none of its conditions.
+    let unfiltered = EventFilter {
+        related,
+        rules: own_rules,
+        profiles,
+        ignores_bounds,
+        ..EventFilter::default()
+    };
+    let has_plain_subject = search.subject.as_deref().is_some_and(|subject| !is_digest(subject));
+    let needs_content = has_plain_subject || search.event != unfiltered;
 
     let is_searched = |topic: &&str| search.may_match_topic(topic);
-    rules.digest_topics().find(is_searched).filter(|_| needs_content)
+    if needs_content { rules.digest_topics().find(is_searched) } else { None }
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! Runs a search on the backend, and derives the fields of its results.
 //!
-//! A result is an *entry*: a stored event with its metadata. A large event is stored in *parts*.
-//! *Fields*, such as the actor and the action, are derived from an event by *rules* (a JSON path
-//! for one topic) and *profiles* (the rules for one log format). An event is *unevaluated* if that
-//! exceeded a work limit.
+//! A result is an *entry*: a stored event with its metadata. The *backend* is a node's store or, in
+//! a gateway, the nodes behind it. It finds entries in one of two ways:
 //!
-//! The *backend* is a node's store or, in a gateway, the nodes behind it. It finds entries by
-//! *postings* (index lists), or by a *scan*, which examines a bounded number of entries per page.
+//! - by *postings*, the index's lists of entries. Such a page ends at a number of matches.
+//! - by a *scan*, which tests entries in order. Such a page ends at a number of examined entries,
+//!   so it may have few matches or none.
+//!
+//! [`Api::locate`] chooses the way. [`Api::describe`] then derives *fields*, such as the actor,
+//! from each event, by *rules* (a JSON path for one topic) and *profiles* (rules for a log format).
 
 use crate::{
     backend::context::{Api, unix_ms},
@@ -37,7 +39,7 @@ const BATCH: usize = 64;
 const BATCH_BYTES: usize = 16 << 10;
 /// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
-/// How long searches do without scans after the backend has refused one.
+/// How long searches do without scans after the backend has rejected one.
 const SCAN_BACKOFF_MS: u64 = 10_000;
 
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
@@ -47,7 +49,8 @@ pub(crate) const UNEVALUATED_WARNING: &str = "some events are too long or too de
     decode, and are judged by the part that was read, or are left out because a source profile \
     exceeded its budget on them; try your own profiles with `cretoai fields`";
 
-/// Returns the error for a page with unevaluated events whose caller would not report them.
+/// Returns the error for a page with unevaluated events whose caller would not report them. An
+/// event is *unevaluated* if deriving its fields exceeded a work limit.
 ///
 /// The code is not `bad_query`, after which a gateway would try another request.
 pub(crate) fn unevaluated_error(count: u64) -> ApiError {
@@ -78,6 +81,44 @@ pub(crate) struct Matches {
     pub(crate) is_other_version: bool,
 }
 
+/// What one page may still spend on large events, which are stored in parts.
+struct PartAllowance {
+    /// The rest of [`ASSEMBLED_BYTES`].
+    bytes: u64,
+    /// The rest of [`PART_PROBES`].
+    probes: usize,
+}
+
+/// An entry whose fields are about to be derived.
+struct LoadedEntry {
+    entry: EntryView,
+    /// The event, if it is stored and was read.
+    event: Option<Vec<u8>>,
+    /// Whether the page spent its allowance on reading all parts of the event.
+    is_assembled: bool,
+    /// Whether a part of the event is known to be lost.
+    is_incomplete: bool,
+}
+
+impl LoadedEntry {
+    /// Derives the entry's fields, and reads the values of the columns in `names`.
+    fn describe(
+        self,
+        names: &[String],
+        mapping: Mapping<'_>,
+        cancellation: &Cancellation,
+    ) -> Described {
+        let Self { mut entry, event, is_incomplete, .. } = self;
+        let fields = Fields::of_entry_until(&entry, event.as_deref(), mapping, cancellation);
+        let columns = (!names.is_empty())
+            .then(|| column_values(&entry, event.as_deref(), names, mapping, cancellation));
+
+        let mut details = fields.assign_to(&mut entry);
+        details.incomplete = is_incomplete;
+        Described { entry, details, columns }
+    }
+}
+
 impl Api {
     /// Returns false for a while after the backend has rejected a scan, as it may during an
     /// upgrade.
@@ -96,37 +137,53 @@ impl Api {
 
     /// Serves a search by a scan if it needs one, or if that is faster. Returns `None` if the
     /// caller should search by postings instead.
-    async fn scanned(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
+    async fn try_scan(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
+        // A query (the parameter `q`) always runs as a scan, so its failure has no fallback.
         if search.event.query.is_some() {
             return self.scan_entries(search).await.map(Some);
         }
 
-        let selective_keys = [&search.subject, &search.sha256, &search.event.actor];
-        let is_listing =
-            search.limit >= LISTING_LIMIT && selective_keys.iter().all(|key| key.is_none());
+        // For other filters a scan is only an optimization. A node never prefers it, because
+        // gateways compare the pages of its searches.
+        let may_scan = self.ledger.prefers_scans() && self.has_scans();
+        if !may_scan {
+            return Ok(None);
+        }
 
-        let found = if !self.ledger.prefers_scans() || !self.has_scans() {
-            Ok(None)
-        } else if search.needs_scan() {
+        let selective_keys = [&search.subject, &search.sha256, &search.event.actor];
+        let is_selective = selective_keys.iter().any(|key| key.is_some());
+        let is_bulk_listing = search.limit >= LISTING_LIMIT && !is_selective;
+        let scanned = if search.needs_scan() {
+            // Some filter has no postings.
             self.scan_entries(search).await.map(Some)
-        } else if is_listing {
+        } else if is_bulk_listing {
+            // Most entries probably match, so one page of a scan may fill the response. If it does
+            // not, the result is `None`.
             self.scan_dense(search).await
         } else {
             Ok(None)
         };
-        found.or_else(|error| if self.note_scan_failure(&error) { Ok(None) } else { Err(error) })
+
+        match scanned {
+            // The backend has no scans, but postings give the same matches.
+            Err(error) if self.note_scan_failure(&error) => Ok(None),
+            result => result,
+        }
     }
 
-    /// Finds one page of matches.
+    /// Finds one page of matches, by a scan or else by postings.
     pub(crate) async fn locate(&self, search: &Search) -> Result<Matches, ApiError> {
         if search.is_empty() {
             return Ok(Matches::default());
         }
 
-        if let Some(matches) = self.scanned(search).await? {
+        if let Some(matches) = self.try_scan(search).await? {
             return Ok(matches);
         }
 
+        // A search normally makes several small requests (steps) and stops when its time is up, so
+        // that a slow host gives a short page instead of a timeout. A route sets `is_unpaced` if it
+        // needs the backend's whole page, for example because a gateway compares it with others.
         if self.is_unpaced {
             self.search_once(search).await
         } else {
@@ -135,19 +192,27 @@ impl Api {
     }
 
     /// Returns the backend's page of a search by postings.
+    ///
+    /// A search demands that nodes match as this release does: with the same *version* of the
+    /// shipped profiles, and with its *revision*, which counts the corrections within a version.
+    /// During an upgrade too few nodes may do so, and the error is `older_nodes`. The search is
+    /// then repeated without the revision, and then without the version, and gets a warning.
     pub(crate) async fn search_once(&self, search: &Search) -> Result<Matches, ApiError> {
         let mut search = search.clone();
         let mut is_other_version = false;
         let mut found = self.ledger.search(search.clone()).await;
 
-        // A search that worked before an upgrade keeps working during it, with a warning.
+        // Each flag makes its own condition false, so there are at most two retries.
         while found.as_ref().is_err_and(|error| error.code() == "older_nodes") {
-            match &mut search.event {
-                event if event.is_revised() => event.accepts_any_revision = true,
-                event if event.is_versioned() && !event.needs_profiles() => {
-                    event.accepts_any_version = true;
-                }
-                _ => break,
+            let event = &mut search.event;
+            // Nodes of an earlier version may not know the filters that need profiles.
+            let can_drop_version = event.is_versioned() && !event.needs_profiles();
+            if event.is_revised() {
+                event.accepts_any_revision = true;
+            } else if can_drop_version {
+                event.accepts_any_version = true;
+            } else {
+                break;
             }
             found = self.ledger.search(search.clone()).await;
             is_other_version = true;
@@ -161,7 +226,8 @@ impl Api {
         let server = self.rules();
         let rules: Arc<[_]> = [&server.fields[..], &search.event.rules].concat().into();
 
-        // The search may have the server's profiles already, and they share one budget.
+        // The search may have the server's profiles already, and a duplicate would count
+        // twice against the work limit that all profiles share.
         let further =
             server.profiles.iter().filter(|profile| !search.event.profiles.contains(profile));
         (rules, search.event.profiles.iter().chain(further).cloned().collect())
@@ -186,68 +252,70 @@ impl Api {
     ) -> Result<Vec<Described>, ApiError> {
         let (rules, profiles) = self.mapping(search);
         let mut entries = Vec::with_capacity(views.len());
-        let mut budget = ASSEMBLED_BYTES;
-        let mut probes = PART_PROBES;
+        let mut allowance = PartAllowance { bytes: ASSEMBLED_BYTES, probes: PART_PROBES };
         let cancel = CancelOnDrop::default();
         let mut views = views.into_iter().map(EntryView::from);
 
         while views.len() > 0 {
+            // Load the events of one batch. A reassembled event ends it, because that is large.
             let mut batch = Vec::new();
-            let mut bytes = 0;
-            let mut is_large = false;
+            let mut batch_bytes = 0;
+            let mut has_assembled = false;
             while batch.len() < BATCH
-                && bytes < BATCH_BYTES
-                && !is_large
+                && batch_bytes < BATCH_BYTES
+                && !has_assembled
                 && let Some(entry) = views.next()
             {
-                // A part that cannot be read just now does not make an event incomplete.
-                let (event, is_incomplete) = match entry.parts.and(entry.size) {
-                    Some(size) if size <= budget => {
-                        budget -= size;
-                        is_large = true;
-                        let event = self.read_parts(&entry).await;
-                        let is_incomplete = matches!(event, Ok(None));
-                        (event.ok().flatten(), is_incomplete)
-                    }
-                    Some(_) if probes > 0 => {
-                        probes -= 1;
-                        (None, matches!(self.has_first_part(&entry).await, Ok(false)))
-                    }
-                    Some(_) => (None, false),
-                    None => (entry.event(), false),
-                };
-                bytes += event.as_ref().map_or(0, Vec::len);
-                batch.push((entry, event, is_incomplete));
+                let loaded = self.load_event(entry, &mut allowance).await;
+                has_assembled = loaded.is_assembled;
+                batch_bytes += loaded.event.as_ref().map_or(0, Vec::len);
+                batch.push(loaded);
             }
 
             // Cheap batches run inline, and costly ones on a blocking thread.
-            let is_costly = is_large || !profiles.is_empty() || !names.is_empty();
+            let is_costly = has_assembled || !profiles.is_empty() || !names.is_empty();
             let names = names.to_vec();
             let rules = Arc::clone(&rules);
             let profiles = Arc::clone(&profiles);
             let cancellation = Cancellation::from(cancel.flag());
             let derive = move || -> Vec<Described> {
                 let mapping = Mapping { rules: &rules, profiles: &profiles };
-                let described =
-                    |(mut entry, event, is_incomplete): (EntryView, Option<Vec<u8>>, bool)| {
-                        let fields = Fields::of_entry_until(
-                            &entry,
-                            event.as_deref(),
-                            mapping,
-                            &cancellation,
-                        );
-                        let columns = (!names.is_empty()).then(|| {
-                            column_values(&entry, event.as_deref(), &names, mapping, &cancellation)
-                        });
-                        let mut details = fields.assign_to(&mut entry);
-                        details.incomplete = is_incomplete;
-                        Described { details, entry, columns }
-                    };
-                batch.into_iter().map(described).collect()
+                let describe =
+                    |loaded: LoadedEntry| loaded.describe(&names, mapping, &cancellation);
+                batch.into_iter().map(describe).collect()
             };
             entries.extend(if is_costly { self.evaluate(derive).await? } else { derive() });
         }
         Ok(entries)
+    }
+
+    /// Loads the event of an entry.
+    ///
+    /// A large event is stored in separate *parts*. It is reassembled if `allowance` has the bytes
+    /// for it, or else only checked for a lost part while `allowance` has probes. A read that fails
+    /// does not mark the event as incomplete, because the part may be readable later.
+    async fn load_event(&self, entry: EntryView, allowance: &mut PartAllowance) -> LoadedEntry {
+        let mut loaded =
+            LoadedEntry { entry, event: None, is_assembled: false, is_incomplete: false };
+
+        let size_in_parts = loaded.entry.parts.and(loaded.entry.size);
+        match size_in_parts {
+            None => loaded.event = loaded.entry.event(),
+            Some(size) if size <= allowance.bytes => {
+                allowance.bytes -= size;
+                let event = self.read_parts(&loaded.entry).await;
+                loaded.is_assembled = true;
+                loaded.is_incomplete = matches!(event, Ok(None));
+                loaded.event = event.ok().flatten();
+            }
+            Some(_) if allowance.probes > 0 => {
+                allowance.probes -= 1;
+                let has_first_part = self.has_first_part(&loaded.entry).await;
+                loaded.is_incomplete = matches!(has_first_part, Ok(false));
+            }
+            Some(_) => {}
+        }
+        loaded
     }
 
     /// Runs CPU-heavy work on a blocking thread, once a permit is free.
@@ -256,7 +324,12 @@ impl Api {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let permit = Arc::clone(&self.evaluators).acquire_owned().await;
-        let done = spawn_blocking(move || (work(), permit).0).await;
+        // The thread owns the permit, because the work goes on if this future is dropped.
+        let done = spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await;
         done.map_err(|error| ApiError::internal(error.to_string()))
     }
 }

@@ -134,13 +134,17 @@ pub async fn diagnose(
     counted: &[Field],
     optional: &[String],
 ) -> Result<Diagnosis, ApiError> {
+    // No request is behind this check, so it builds an `Api` of its own.
     let Backends { reads, writes } = backends;
     let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
     let api = Api::open(&Arc::new(SharedState::new(Box::new(open), 0)), &Extensions::new());
 
     let mut everything =
         Search { to: MAX_INTEGER, descending: true, limit: 1, ..Search::default() };
-    api.resolve(&mut everything, [None; 2]).await?;
+    // Narrow the range to the records that the server holds.
+    let unbounded_period = [None; 2];
+    api.resolve(&mut everything, unbounded_period).await?;
+
     let rules = api.rules().fields.to_vec();
     let profiles = api.rules().profiles.to_vec();
     let event = EventFilter { query: Some(query.clone()), rules, profiles, ..Default::default() };
@@ -152,44 +156,73 @@ pub async fn diagnose(
         return Ok(Diagnosis { advice, ..Diagnosis::default() });
     }
 
-    let is_empty = api.recent_match(&search, None, false).await?.is_none();
+    // One page of a scan is enough to tell whether the query has recent matches.
+    let is_thorough = false;
+    let is_empty = api.recent_match(&search, None, is_thorough).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
     match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
-        // The other checks still work during an upgrade.
+        // Nodes of an older release cannot do this check. The others still work.
         Err(error) if error.code() == "older_nodes" => {}
         unrecognized => advice.extend(unrecognized?),
     }
 
-    // Report the named topics that are empty, and find the newest entry of the others.
+    let newest_sequence = check_named_topics(&api, &query, &everything, &mut advice).await?;
+    let absent_fields = absent_fields(&api, &search, newest_sequence).await?;
+    Ok(Diagnosis { advice, absent_fields })
+}
+
+/// Adds advice for each topic that `query` names and that has no entry. Returns the sequence
+/// (position in the ledger) of the newest entry in the other named topics.
+///
+/// `everything` must be a search for the newest entry of the whole ledger.
+async fn check_named_topics(
+    api: &Api,
+    query: &Query,
+    everything: &Search,
+    advice: &mut Vec<Notice>,
+) -> Result<Option<u64>, ApiError> {
     let mut newest = None;
     for topic in query.wanted_topics() {
-        let topics = Some([topic.start.to_owned()].into());
-        let in_topic = Search { topics, ..everything.clone() };
-        if !topic.is_exact || Topic::new(topic.start).is_err() {
+        // For a pattern, `start` is only the beginning of the names that it matches.
+        let is_topic_name = topic.is_exact && Topic::new(topic.start).is_ok();
+        if !is_topic_name {
             continue;
         }
 
+        let topics = Some([topic.start.to_owned()].into());
+        let in_topic = Search { topics, ..everything.clone() };
         let found = api.locate(&in_topic).await?.found;
-        if found.entries.is_empty() && found.next.is_none() {
+        // An empty page proves nothing if it ended early.
+        let is_exhausted = found.next.is_none();
+        if found.entries.is_empty() && is_exhausted {
             advice.push(Notice::new("empty_topic", format!("topic {topic} has no entry")));
         }
-        newest = found
-            .entries
-            .into_iter()
-            .map(|entry| EntryView::from(entry).sequence)
-            .chain(newest)
-            .max();
-    }
 
-    let mut seen = api.sample_fields(&search).await?.fields;
+        let sequences = found.entries.into_iter().map(|entry| EntryView::from(entry).sequence);
+        newest = sequences.chain(newest).max();
+    }
+    Ok(newest)
+}
+
+/// Returns the fields that `search` filters by and that no topic has in a sample of the newest
+/// entries. If the sample has no entry of the searched topics, it returns none.
+async fn absent_fields(
+    api: &Api,
+    search: &Search,
+    newest_sequence: Option<u64>,
+) -> Result<Vec<Field>, ApiError> {
+    let mut fields_by_topic = api.sample_fields(search).await?.fields;
     // Busier topics can fill the sample, so a second one starts at the query's own newest entry.
-    if let Some(to) = newest.filter(|_| seen.is_empty()) {
-        seen = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
+    if fields_by_topic.is_empty()
+        && let Some(to) = newest_sequence
+    {
+        fields_by_topic = api.sample_fields(&Search { to, ..search.clone() }).await?.fields;
+    }
+    if fields_by_topic.is_empty() {
+        return Ok(Vec::new());
     }
 
-    let mut absent_fields = search.filtered_fields();
-    absent_fields.retain(|field| {
-        !seen.is_empty() && seen.values().all(|names| !names.contains(field.name()))
-    });
-    Ok(Diagnosis { advice, absent_fields })
+    let mut absent = search.filtered_fields();
+    absent.retain(|field| fields_by_topic.values().all(|names| !names.contains(field.name())));
+    Ok(absent)
 }

@@ -17,9 +17,9 @@ pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
 const MIN_BUDGET: u64 = 1 << 12;
 /// A node ends a page with this budget in time, even if it has to read every event.
 pub(crate) const MAX_BUDGET: u64 = 1 << 19;
-/// The limit for a page that the index decides, which is cheap. Such a large page may run into
-/// records that have to be read, and older servers reject it. So if it fails or exceeds the
-/// timeout, it is repeated with a smaller budget.
+/// The limit for a *large* page, one whose budget exceeds [`MAX_BUDGET`]. It is cheap as long as
+/// the index decides the matches. But it may run into records that have to be read, and older
+/// servers reject it. So if it fails or times out, it is repeated with a smaller budget.
 pub(crate) const MAX_LARGE_BUDGET: u64 = 1 << 25;
 /// This outlasts a page of the history reader, and the delay after which a gateway tries another
 /// node.

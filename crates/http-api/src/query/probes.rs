@@ -118,7 +118,9 @@ impl Api {
         };
 
         // The search for a rare word has just read the whole period, and must not do so twice.
-        let is_thorough = is_empty && query.possible_names(false).next().is_none();
+        let has_matches = false;
+        let has_bare_word = query.possible_names(has_matches).next().is_some();
+        let is_thorough = is_empty && !has_bare_word;
         let probe = self.recent_match(search, Some(Selection::KqlDifferences), is_thorough);
         self.describe_entry(search, probe.await.ok()??, describe).await
     }
@@ -127,15 +129,16 @@ impl Api {
     async fn member_name(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let names = search.event.query.as_ref()?.possible_names(!is_empty);
         let words: Vec<String> = names.take(MAX_WORDS).map(String::from).collect();
+        let is_thorough = false;
         for word in words {
             // Only a phrase with a quote and a colon matches names.
             let as_name = with_query(search, &format!(r#""\"{word}\":""#))?;
-            let Some(entry) = self.recent_match(&as_name, None, false).await.ok()? else {
+            let Some(entry) = self.recent_match(&as_name, None, is_thorough).await.ok()? else {
                 continue;
             };
 
             let as_value = with_query(search, &format!("\"{word}\""))?;
-            if self.recent_match(&as_value, None, false).await.ok()?.is_none() {
+            if self.recent_match(&as_value, None, is_thorough).await.ok()?.is_none() {
                 let describe = move |search: &Search, entry: &EntryView, event: Option<&[u8]>| {
                     Some(search.explain_member_name(&word, entry, event))
                 };
@@ -232,7 +235,8 @@ impl Api {
 
     /// Returns which of the filtered fields each topic has in its newest events.
     pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
-        // Older nodes refuse such a query, although they can scan for others.
+        // Older nodes reject a query in extended syntax although they can scan, so such a failure
+        // must not suspend all scans.
         let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
         let search = Search { descending: true, skip_parts: false, ..search.clone() };
         let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
@@ -291,9 +295,10 @@ impl Api {
             return Some(Vec::new());
         }
 
-        let sample =
-            self.has_scans().then(|| timeout(SAMPLE_TIME, self.sample_own_fields(search)))?;
-        let page = sample.await.ok()?.ok()?;
+        if !self.has_scans() {
+            return None;
+        }
+        let page = timeout(SAMPLE_TIME, self.sample_own_fields(search)).await.ok()?.ok()?;
         // Other topics have filled the sample.
         if page.fields.is_empty() && page.next.is_some() {
             return None;

@@ -156,6 +156,7 @@ async fn scan_page(
     caller: Option<Extension<Caller>>,
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
 
     let mut paging = Paging::default();
@@ -202,16 +203,19 @@ async fn scan_page(
         }
     };
 
-    // The caller expects values by its own rules. If this server has others, it lists the events.
+    // A gateway may ask for column values instead of events. This server's own rules could change
+    // those values, so with any it responds in JSON with the events.
     let has_own_rules = !rules.fields.is_empty() || !rules.profiles.is_empty();
     let requested = ScanForm::requested(&headers);
     let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
     let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
     search.listing = listing.unwrap_or_default();
 
-    // A page must cover the requested range, so a node that is behind fails.
+    // A page must cover the requested range, so a node that lacks record `to` fails. If that node
+    // is catching up, `absence` turns its "not found" into "not current".
     let absence = api.absence()?;
-    let complete = api.resolve(&mut search, [None; 2]).await?;
+    let unbounded_period = [None; 2];
+    let complete = api.resolve(&mut search, unbounded_period).await?;
     if let Some(Sequence(to)) = to.filter(|to| search.to < to.0) {
         return Err(absence(ApiError::unknown_record(Sequence(to)).field("to")));
     }

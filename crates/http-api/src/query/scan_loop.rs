@@ -46,14 +46,14 @@ impl Api {
         scan.search.event.accepts_any_revision = true;
         match self.ledger.scan(scan).await {
             Ok(page) => Ok(Scanned { is_other_revision: true, ..page }),
-            // The nodes do not know its syntax.
+            // The older nodes cannot parse the query, so the first error names the real cause.
             Err(error) if error.code() == "no_agreement" => Err(revision_error),
             Err(error) => Err(error),
         }
     }
 
-    /// Scans one page, and returns it if its matches are dense enough to fill it or it ends the
-    /// range.
+    /// Scans one page, and returns it if it makes a whole response. Returns `None` if the budget
+    /// ran out first: matches are then rare (not *dense*), and the index finds them faster.
     pub(crate) async fn scan_dense(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
         let scan = Scan {
             search: search.clone(),
@@ -63,11 +63,16 @@ impl Api {
         let Scanned { entries, next, unreadable, counts, is_other_revision, .. } =
             self.scan(&scan).await?;
 
-        let is_full = next.is_none()
-            || entries.len() > search.limit
-            || next == entries.last().map(ListedEntry::cursor);
+        let ends_range = next.is_none();
+        let exceeds_limit = entries.len() > search.limit;
+        // A page that is full of matches ends at the last of them.
+        let ends_at_match = next == entries.last().map(ListedEntry::cursor);
+        if !(ends_range || exceeds_limit || ends_at_match) {
+            return Ok(None);
+        }
+
         let found = Found { entries, next, unreadable, unevaluated: counts.unevaluated };
-        Ok(is_full.then_some(Matches { found, is_other_version: is_other_revision }))
+        Ok(Some(Matches { found, is_other_version: is_other_revision }))
     }
 
     /// Scans until a page is full, or for about a second.
@@ -97,7 +102,9 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     loop {
         let fetching = sizer.fetch(&mut scan, fetch);
         let has_matches = !found.entries.is_empty();
-        let page = if found.next.is_none() {
+        // The first page has no deadline, because a response needs its cursor.
+        let is_first_page = found.next.is_none();
+        let page = if is_first_page {
             fetching.await?
         } else {
             // On a failure, the matches so far are returned. The next request reports it.
@@ -109,12 +116,13 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
         };
         let Some(page) = page else {
             // A large page failed, and is repeated with a smaller budget if there is time.
-            if found.next.is_some() && is_late(found) {
+            if !is_first_page && is_late(found) {
                 break;
             }
             continue;
         };
 
+        // A page that is full of matches ends at the last of them.
         let is_full = page.next == page.entries.last().map(ListedEntry::cursor);
         matches.is_other_version |= page.is_other_revision;
         found.entries.extend(page.entries);

@@ -155,13 +155,21 @@ impl Api {
 
         // Retention may have advanced meanwhile.
         let first = self.ledger.first()?.0;
+        // A `from` of 0 means that the request names no first record.
         if (1..first).contains(&search.from) {
             return Err(self.ledger.pruned_error("from", Sequence(first)));
         }
 
-        let resumed =
-            search.cursor.filter(|_| !search.descending).map_or(0, |cursor| cursor.sequence);
-        let has_start = first <= 1 || search.from.max(resumed) >= first || since > first;
+        // An ascending search no longer needs the records before its cursor.
+        let resumed = match search.cursor {
+            Some(cursor) if !search.descending => cursor.sequence,
+            _ => 0,
+        };
+        let is_nothing_pruned = first <= 1;
+        let starts_at_held_record = search.from.max(resumed) >= first;
+        // With `since == first`, the period may also include pruned records.
+        let holds_record_before_period = since > first;
+        let has_start = is_nothing_pruned || starts_at_held_record || holds_record_before_period;
         search.from = search.from.max(since).max(resumed).max(first);
         Ok(has_start)
     }
@@ -176,7 +184,8 @@ impl Api {
         columns: &[String],
     ) -> Result<Page, ApiError> {
         let started = Instant::now();
-        // Readers that name their first record rely on getting every later one.
+        // A reader that names its first record (`from` is not 0) relies on getting every later one,
+        // so only other readers may skip a damaged record.
         let may_skip = search.from == 0;
         let has_start = self.resolve(&mut search, period).await?;
 
@@ -187,7 +196,9 @@ impl Api {
         let (matches, (lacking, unrecognized)) =
             join(self.locate_sorted(&search, position.clone()), checks).await;
         let (Matches { found, is_other_version }, next) = matches?;
-        if let Some(sequence) = found.unreadable.filter(|_| !may_skip) {
+        if let Some(sequence) = found.unreadable
+            && !may_skip
+        {
             return Err(self.ledger.unreadable_error(sequence));
         }
 
@@ -245,6 +256,7 @@ async fn search_entries(
     caller: Option<Extension<Caller>>,
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
 
     let Period { mut since, mut until, mut to } = Period::default();
@@ -268,7 +280,8 @@ async fn search_entries(
     let grant = access.as_deref();
     let mut search = filter.search(grant, &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
-    // A gateway compares the pages of its nodes, and always tells them where the range ends.
+    // A gateway compares the pages of its nodes, so their pages must not end by time (unpaced). A
+    // node, which never prefers scans, takes `to` as the sign of a gateway, which always sends it.
     api.is_unpaced = to.is_some() && !api.ledger.prefers_scans();
     search.descending = is_descending(order.as_deref())?;
     search.skip_parts = boolean("skipParts", skip_parts.as_deref())?;
@@ -279,7 +292,9 @@ async fn search_entries(
 
     let page =
         retry_from_first(|| api.page(search.clone(), period, &position, grant, &column)).await?;
-    if let Some(count) = page.unevaluated.filter(|_| hides_unevaluated) {
+    if let Some(count) = page.unevaluated
+        && hides_unevaluated
+    {
         return Err(unevaluated_error(count.get()));
     }
     let response = api.json(caller, &api.with_chain(page))?;
@@ -305,7 +320,9 @@ pub(crate) fn with_resolved_times(
 ) -> Response {
     let now = event.query.as_ref().and_then(|query| query.clock_ms());
     let resolved = resolved_times([since, until, event.since_ms, event.until_ms, now]);
-    if let Some(value) = resolved.parse().ok().filter(|_| !resolved.is_empty()) {
+    if !resolved.is_empty()
+        && let Ok(value) = resolved.parse()
+    {
         response.headers_mut().insert("x-creto-times", value);
     }
     response

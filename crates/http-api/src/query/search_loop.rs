@@ -56,6 +56,7 @@ impl Api {
         let mut step = search.clone();
         let started = Instant::now();
         let boundary = self.ledger.archived_before();
+        // A step in the bucket keeps the whole limit, but must not run on into the nodes' records.
         if !is_archived(search, boundary) {
             step.limit = step.limit.min(FIRST_STEP);
         } else if !search.descending {
@@ -66,7 +67,8 @@ impl Api {
         let mut listed = page.found.entries.len();
         let mut elapsed = started.elapsed();
         if page.found.next.is_none() && step.to < search.to {
-            // The bucket's part is done. The nodes continue, in steps.
+            // The bucket's part is done, and the nodes continue. The loop starts as if a full step
+            // had just taken `STEP_TIME`, so that it requests `FIRST_STEP` matches.
             page.found.next = Some(step.end_of(step.to));
             step.limit = FIRST_STEP;
             listed = FIRST_STEP;
@@ -78,13 +80,11 @@ impl Api {
             let found = &mut page.found;
             let bytes: usize = found.entries.iter().map(ListedEntry::data_len).sum();
             let remaining = search.limit.saturating_sub(found.entries.len());
-            // A step with fewer matches has met another limit of the backend.
+            // A step that listed fewer matches than requested has met another limit of the backend.
             let is_full = remaining == 0 || listed < step.limit || bytes >= SEARCH_BYTES;
             let is_worth_a_page = estimate_blocks(&found.entries) >= MIN_BLOCKS;
-            if found.next.is_none()
-                || is_full
-                || (is_worth_a_page && started.elapsed() >= SEARCH_TIME)
-            {
+            let is_out_of_time = is_worth_a_page && started.elapsed() >= SEARCH_TIME;
+            if found.next.is_none() || is_full || is_out_of_time {
                 return Ok(page);
             }
 

@@ -148,6 +148,7 @@ async fn list_sources(
     access: Option<Extension<TopicGrant>>,
     clients: Option<Extension<WritingClients>>,
 ) -> Result<Response, ApiError> {
+    // The work stops soon after the client has left.
     end_with_caller();
 
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
@@ -200,8 +201,10 @@ async fn list_sources(
         let state =
             sender_state(&*api.ledger, now_ms, sender, *interval_ms, access.as_deref()).await?;
 
-        // A caller does not learn who writes to other topics.
-        if !matches!(access.as_deref(), Some(TopicGrant::Only { .. })) || state.last_ms.is_some() {
+        // A caller with restricted topics must not learn who writes to others, so it sees only the
+        // senders that have an entry in its own.
+        let is_restricted = matches!(access.as_deref(), Some(TopicGrant::Only { .. }));
+        if !is_restricted || state.last_ms.is_some() {
             sources.list.expected.push(state);
         }
     }

@@ -171,6 +171,7 @@ impl Api {
                 {
                     // No untimed event can match a filter on the event time.
                     Position::Untimed(_) if search.event.period().is_some() => break None,
+                    // No timed event is left for this page, so untimed ones fill it.
                     next @ Position::Untimed(_) if sorted.found.entries.is_empty() => next,
                     next => break Some(next),
                 },
@@ -244,9 +245,13 @@ impl Api {
 
         let mut positions = keys.iter().map(|key| key.at).collect();
         found.entries = self.read_positions(search, &mut positions).await?;
+        // More timed events may follow if the pass kept as many keys as it could, or if
+        // `read_positions` dropped some for their size. Otherwise the untimed events are next.
         let has_more = keys.len() == limit || positions.len() < keys.len();
-        let last = keys[..positions.len()].last().filter(|_| has_more);
-        Ok(last.map_or(Position::Untimed(None), |key| Position::after(*key)))
+        match keys[..positions.len()].last() {
+            Some(last) if has_more => Ok(Position::after(*last)),
+            _ => Ok(Position::Untimed(None)),
+        }
     }
 
     /// Reads the entries at `positions`, in that order, and removes the last positions if they

@@ -111,7 +111,7 @@ impl Api {
 
         let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
         // A scan ends at the nodes' first record. Without a second one, a source that only the
-        // bucket has would go unnoticed, however few entries the nodes hold.
+        // archive has would go unnoticed, however few entries the nodes hold.
         let boundary = self.ledger.archived_before();
         let is_at_boundary = page.next.is_some_and(|next| next.sequence <= boundary);
         if page.entries.is_empty() && is_at_boundary && !is_archived(&search, boundary) {
@@ -134,8 +134,9 @@ impl Api {
         search.event.selection = Some(selection);
         let budget = scaled(SAMPLE_BUDGET, &search);
 
-        // The index has no messages, and does not know what a custom profile recognizes. For all
-        // else the scan of the index suffices, because it ends at the newest match.
+        // The index has no messages, and does not know what a custom profile recognizes. In those
+        // cases a sample of the newest events is read first. The index then searches the `rest`:
+        // the older records, or all if there was no sample.
         let is_indexed = *field != Field::Message;
         let mut newest = None;
         let mut rest = Some(search.clone());
@@ -144,7 +145,10 @@ impl Api {
             newest = page.entries.pop().map(EntryView::from);
             rest = page.next.map(|next| Search { cursor: Some(next), ..search.clone() });
         }
-        if let Some(rest) = rest.filter(|_| newest.is_none() && is_indexed) {
+        if let Some(rest) = rest
+            && newest.is_none()
+            && is_indexed
+        {
             let older = self.indexed_match(rest, field);
             newest = timeout_at(index_deadline, older).await.map_err(|_| deadline_error())??;
         }

@@ -3,9 +3,11 @@
 //! A log shipper that has never succeeded has no *entry* (stored event), so the ledger alone cannot
 //! show it. A *gateway*, the server that authenticates clients, therefore adds its configured
 //! clients, each with its last rejected write. The gateway remembers its own rejections. Those of
-//! other gateways, and those before its start, come from the *access record*: a *topic* (a labelled
-//! stream of entries) in which gateways log requests. A *record* is otherwise one of the ledger's
-//! numbered batches, and a *grant* is the set of topics that a client may use.
+//! other gateways, and those before its start, come from the *access log*: a *topic* (a labelled
+//! stream of entries) in which gateways log requests. The manuals call it the access record.
+//!
+//! A *grant* is the set of topics that a client may use. The response's types call a rejected write
+//! a refusal.
 
 use crate::{
     backend::{context::Api, grant::TopicGrant},
@@ -18,8 +20,8 @@ use cretoai_verify::time::parse_at;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The query for the entries of the access record that describe a rejected write.
-const REFUSED_WRITES: &str = "action:write result:(denied OR failure)";
+/// The query for the entries of the access log that describe a rejected write.
+const REJECTED_WRITES: &str = "action:write result:(denied OR failure)";
 /// The most pages of such entries that a request reads, from the newest one back. A page ends after
 /// about a second, so this also bounds the time.
 const MAX_PAGES: usize = 2;
@@ -28,13 +30,13 @@ const MAX_PAGES: usize = 2;
 /// sources.
 #[derive(Clone, Debug)]
 pub struct WritingClients {
-    /// Each client with the last refusal at this gateway, and its topics unless it has all.
+    /// Each client with its last rejection at this gateway, and its grant (`None` for all topics).
     pub clients: Arc<[(WritingClient, Option<TopicGrant>)]>,
-    /// The topic of the access record, if the gateway writes one.
+    /// The topic of the access log, if the gateway writes one.
     pub access_topic: Option<&'static str>,
 }
 
-/// The members of an event of the access record that describe a refusal.
+/// The members of an event of the access log that describe a rejection.
 #[derive(Deserialize)]
 struct RecordedRejection {
     actor: String,
@@ -49,8 +51,11 @@ fn may_write_to(grant: Option<&TopicGrant>, search: &Search) -> bool {
     if let Some(grant) = grant {
         grant.restrict(&mut common);
     }
-    common.topics.as_ref().is_none_or(|names| !names.is_empty())
-        || !common.topic_prefixes.is_empty()
+
+    // `topics` is `None` if neither side restricts the topics.
+    let has_common_name = common.topics.as_ref().is_none_or(|names| !names.is_empty());
+    let has_common_prefix = !common.topic_prefixes.is_empty();
+    has_common_name || has_common_prefix
 }
 
 impl Api {
@@ -69,13 +74,13 @@ impl Api {
         };
         let clients: Vec<_> = configured.clients.iter().filter(is_listed).collect();
 
-        let mut recorded = match configured.access_topic.filter(|_| !clients.is_empty()) {
-            Some(topic) => self.recorded_rejections(topic, search).await?,
-            None => BTreeMap::new(),
+        let mut recorded = match configured.access_topic {
+            Some(topic) if !clients.is_empty() => self.recorded_rejections(topic, search).await?,
+            _ => BTreeMap::new(),
         };
 
         // A caller with some topics does not learn the names of others, unless it may read them in
-        // the access record anyway.
+        // the access log anyway.
         let may_know = |topic: &String| {
             grant.is_none_or(|grant| {
                 grant.permits(Some(topic)) || grant.permits(configured.access_topic)
@@ -99,13 +104,16 @@ impl Api {
         Ok(listed)
     }
 
-    /// Returns each client's last refused write in the newest records of `range` that nodes hold.
+    /// Returns each client's last rejected write in the access log. It reads only the newest part
+    /// of `range`, and nothing that has moved from the nodes to the archive.
     async fn recorded_rejections(
         &self,
         topic: &str,
         range: &Search,
     ) -> Result<BTreeMap<String, RefusedWrite>, ApiError> {
-        let query = Query::parse(REFUSED_WRITES, 0, parse_at);
+        // The query has no relative time, so the clock does not matter.
+        let now_ms = 0;
+        let query = Query::parse(REJECTED_WRITES, now_ms, parse_at);
         let query = query.map_err(|error| ApiError::internal(format!("{error:?}")))?;
         let mut search = Search {
             topics: Some([topic.to_owned()].into()),
@@ -121,11 +129,13 @@ impl Api {
         for _ in 0..MAX_PAGES {
             let page = self.locate(&search).await?.found;
             for entry in page.entries {
-                // While the record was off, a client may have written other events to its topic.
+                // While the access log was off, a client may have written to its topic, so an
+                // event that does not parse is skipped.
                 let event = EntryView::from(entry).event().unwrap_or_default();
                 if let Ok(RecordedRejection { actor, time, status, target }) =
                     serde_json::from_slice(&event)
                 {
+                    // Entries come newest first, so a client's first one is its last rejection.
                     rejections.entry(actor).or_insert(RefusedWrite {
                         time_ms: time,
                         status,
