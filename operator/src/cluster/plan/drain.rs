@@ -61,10 +61,13 @@ pub(super) fn assess<'a>(
 
     let archived = cluster.status.archive.as_ref().and_then(|archive| archive.sequence);
     let archived = archived.map_or(0, i64::unsigned_abs);
+    // This is the highest sequence that `w` nodes have reached, so a faulty one cannot inflate it.
     let reported = believed(node_statuses(view).map(|node| node.sequence), quorum.w);
     let lacks_records =
         reported.max(cluster.status.sequence.map(i64::unsigned_abs)) > Some(archived);
 
+    // A node is closed if it serves only the gateway's key. The gateway is gone by now, so such a
+    // node accepts no more writes.
     let closed = voters
         .filter_map(|name| status_of(view.reports.get(&cluster.names.ordinal(name)?)?))
         .filter(|node| node.gateway.is_some());

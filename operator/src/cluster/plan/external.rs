@@ -117,6 +117,37 @@ fn leaves(recipients: Vec<Contact>, member: &Member) -> DesiredChange {
     DesiredChange { change: Change::Remove { id: member.id }, description, waits: None, recipients }
 }
 
+/// Returns why `change` is not safe yet. `joined` is the validator that joined last.
+fn unmet_rule(
+    participation: &Participation,
+    change: &Change,
+    joined: Option<NodeId>,
+) -> Option<String> {
+    let (removed, added) = match change {
+        Change::Replace { id, .. } => (Some(*id), 1),
+        Change::Remove { id } => (Some(*id), 0),
+        _ => (None, 1),
+    };
+
+    // A machine joins only once the previous one votes, unless it is that very one, joining again.
+    if added > 0
+        && removed != joined
+        && let Some(previous) = joined.and_then(|id| participation.member(id))
+        && !previous.votes()
+    {
+        return Some(WaitReason::Joining(previous.name.clone()).to_string());
+    }
+
+    // A quorum has to participate after the change.
+    if let Some(wait_reason) = too_few(participation, removed, added) {
+        return Some(wait_reason.to_string());
+    }
+
+    // A validator that leaves may hold records that another one has not copied yet.
+    let Change::Remove { id } = change else { return None };
+    backfilling(participation, *id).map(|wait_reason| wait_reason.to_string())
+}
+
 /// Returns the next change that `spec.members.external` asks for.
 ///
 /// `recipients` are the validators that respond. `joined` is the validator whose joining started
@@ -162,24 +193,7 @@ pub(super) fn next(
     let desired: Vec<DesiredChange> = joining.chain(surplus).collect();
 
     for DesiredChange { change, description, waits, recipients } in desired {
-        let (removed, added) = match &change {
-            Change::Replace { id, .. } => (Some(*id), 1),
-            Change::Remove { id } => (Some(*id), 0),
-            _ => (None, 1),
-        };
-
-        // A validator that has to join again does not wait for itself.
-        let last = joined.filter(|id| added > 0 && removed != Some(*id));
-        let last = last.and_then(|id| participation.member(id)).filter(|last| !last.votes());
-        let joining = last.map(|last| WaitReason::Joining(last.name.clone()));
-        let backfill = || backfilling(participation, removed.filter(|_| added == 0)?);
-        let unmet_rule = || {
-            joining
-                .or_else(|| too_few(participation, removed, added))
-                .or_else(backfill)
-                .map(|wait_reason| wait_reason.to_string())
-        };
-        if let Some(reason) = waits.or_else(unmet_rule) {
+        if let Some(reason) = waits.or_else(|| unmet_rule(participation, &change, joined)) {
             if next.waits.is_empty() {
                 next.waits = format!("before {description}: {reason}");
             }

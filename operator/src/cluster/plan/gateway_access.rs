@@ -2,6 +2,7 @@
 //! is the proxy that authenticates clients, and it has a key by which the nodes recognize it. The
 //! planner uses this module to order its steps when `spec.api` changes.
 //!
+//! A node is closed if it serves only one key, and open if it serves everybody.
 //! A cluster that starts with authentication is closed from the start, and none of its nodes ever
 //! opens. Any other cluster is closed until its generated backup key is saved.
 //!
@@ -95,7 +96,8 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     }
 
     if view.cluster.is_being_replaced() {
-        // A gateway on a Node that is cut off keeps running, so its key is refused too.
+        // A chain that is being replaced must acknowledge no more writes. The gateway is stopped,
+        // but its pod on an unreachable Node keeps running, so the nodes refuse its key as well.
         let nobody = NOBODY.to_string();
         let open = admitted_keys(view, epoch)
             .into_iter()
@@ -103,6 +105,7 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
         return open.map(|(to, _)| Step::AdmitGateway { to, key: Some(NOBODY) }).collect();
     }
 
+    // Before hibernation, the cluster refuses clients, so every node that is still open closes.
     if view.cluster.drains() {
         let open =
             admitted_keys(view, epoch).into_iter().filter(|(_, admitted)| admitted.is_none());
@@ -110,21 +113,35 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
         return open.map(|(to, _)| Step::AdmitGateway { to, key }).collect();
     }
 
-    let is_selected =
-        wants_gateway && resources::service_selects_gateway(&view.cluster, &view.live);
-    let key = view.gateway_key.filter(|_| is_selected);
-    let is_key_ready = initial_key(view).is_some()
-        || key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
-    let fingerprint = key.map(|key| key.to_string());
+    follow_gateway(view, epoch)
+}
 
-    let changes = admitted_keys(view, epoch).into_iter().filter_map(|(to, admitted)| {
-        let is_held = key.is_none() && view.cluster.closes_nodes();
-        let is_unchanged = admitted == fingerprint.as_deref() || is_held;
-        let key = key.filter(|_| is_key_ready);
-        (!is_unchanged && (key.is_some() || admitted.is_some()))
-            .then_some(Step::AdmitGateway { to, key })
-    });
-    changes.collect()
+/// Restricts the nodes to the gateway's key once that cuts nobody off, or opens them again.
+fn follow_gateway(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
+    let is_selected = view.cluster.spec.api.is_some()
+        && resources::service_selects_gateway(&view.cluster, &view.live);
+    let desired_key = if is_selected { view.gateway_key } else { None };
+    // A cluster that has to stay closed opens no node, even while the Service selects no gateway.
+    if desired_key.is_none() && view.cluster.closes_nodes() {
+        return Vec::new();
+    }
+
+    // Until all gateway pods have the key, `key` is `None`, which opens a node to everybody. A
+    // cluster that is closed from the start does not wait for the pods.
+    let is_key_ready = initial_key(view).is_some()
+        || desired_key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
+    let key = if is_key_ready { desired_key } else { None };
+    let fingerprint = desired_key.map(|key| key.to_string());
+
+    let mut steps = Vec::new();
+    for (to, admitted) in admitted_keys(view, epoch) {
+        let has_desired_key = admitted == fingerprint.as_deref();
+        let stays_open = key.is_none() && admitted.is_none();
+        if !has_desired_key && !stays_open {
+            steps.push(Step::AdmitGateway { to, key });
+        }
+    }
+    steps
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@
 //!
 //! If several owners share the chain, this one may have no validator left, or none yet. Its new
 //! node then copies the chain from the other owners' validators, and submits its own
-//! reconfiguration.
+//! reconfiguration. `spec.owners()` is `spec.members` if there are several owners. With one owner,
+//! `spec.members` lists its machines outside of Kubernetes.
 
 use super::{
     byzantine, external, owners, protocol, rejoin, rotation, signatures,
@@ -68,9 +69,9 @@ impl Membership {
 
 /// Plans the steps towards the validators that the spec asks for, and reports their progress.
 ///
-/// The first change that is due sets the progress message, and later ones wait. The priority is:
-/// the admin key, pods, external machines, Byzantine validators, owners, key rotation, and the
-/// protocol version.
+/// Changes take turns. The priority is: the admin key, pods, external machines, Byzantine
+/// validators, owners, key rotation, and the protocol version. Nothing is submitted if the quorum
+/// is lost for good.
 pub(super) fn steps(
     view: &ClusterView,
     genesis: &Arc<SignedGenesis>,
@@ -81,70 +82,22 @@ pub(super) fn steps(
     let Some(epoch) = view.epoch.as_deref() else { return Default::default() };
 
     let mut steps = record_membership(view, epoch);
-    let is_recorded = steps.is_empty();
+    let is_epoch_recorded = steps.is_empty();
     steps.extend(rejoin::steps(view, &validators(view, epoch)));
 
     let joining_nodes = joining_nodes(view);
-    let remediation = &view.cluster.spec.remediation;
-    let replaces = remediation.lost_volume == LostVolume::Replace;
-    let replaces_suspects = remediation.byzantine == Byzantine::Replace;
-    // If the policy leaves a lost volume to a person, the new volume stays empty. A volume whose
-    // key was a validator's is not new: its node was offline, and has to learn that its epoch
-    // ended.
-    let learners = joining_nodes.iter().filter(|(ordinal, (_, joining_node))| {
-        let member = participation.at(**ordinal);
-        replaces
-            || view.is_key_used(&joining_node.key)
-            || member.is_none_or(|member| replaces_suspects && member.suspected)
-    });
-    let learners = learners.map(|(_, joining_node)| joining_node);
+    let learners = joining_nodes
+        .iter()
+        .filter(|(ordinal, (_, node))| may_copy_chain(view, participation, **ordinal, node))
+        .map(|(_, joining_node)| joining_node);
     steps.extend(learner_steps(view, epoch, genesis, learners, now_ms));
 
-    let epoch_number = epoch.validators.epoch;
-    let fresh =
-        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
-    let join_candidates = fresh.map(|(ordinal, (_, joining_node))| {
-        let status = &joining_node.status;
-        let candidate = membership::JoinCandidate {
-            key: joining_node.key.clone(),
-            epoch: status.chain_id.as_ref().map(|_| status.epoch),
-            sequence: status.sequence,
-        };
-        (*ordinal, candidate)
-    });
-
-    let newest_member = epoch.validators.members.iter().find(|member| member.since == epoch_number);
-    let joined = newest_member.filter(|_| epoch_number.0 > 0).map(|member| member.id);
-    let signing = signatures::signing(view, epoch, now_ms);
-    let first = first_validator(view, epoch, &joining_nodes, replaces, signing);
-    let is_first = first.is_some();
-    let mut pending_changes = first.unwrap_or_else(|| {
-        let desired = DesiredMembership {
-            count: view.cluster.replicas,
-            epoch: epoch_number.0,
-            joined,
-            joining_nodes: &join_candidates.collect(),
-            replaces,
-            replaces_suspects,
-            signing,
-            // Machines outside of Kubernetes join and leave by `external`.
-            is_shared: view.cluster.spec.members.is_some(),
-            expels: owners::expelled(view, epoch),
-        };
-        membership::pending_changes(participation, &desired)
-    });
-
-    // A volume of somebody else holds up only the pods that would get it, and no other change.
-    let pod_count = view.pod_count();
-    pending_changes.waits.retain(
-        |(pending, _)| !matches!(pending, MembershipChange::Add(ordinal) if *ordinal >= pod_count),
-    );
-
+    let (pod_changes, is_first_validator) = pod_changes(view, epoch, budget, &joining_nodes);
     let candidates = candidates(view, participation, now_ms);
     let mut membership = Membership {
-        progress: progress(view, epoch, &candidates, &pending_changes),
-        blocked: pending_changes.order.is_none()
-            && pending_changes.waits.iter().any(|(_, reason)| reason.blocks()),
+        progress: progress(view, epoch, &candidates, &pod_changes),
+        blocked: pod_changes.order.is_none()
+            && pod_changes.waits.iter().any(|(_, reason)| reason.blocks()),
         lost: false,
         candidates,
         signature_request: None,
@@ -158,142 +111,364 @@ pub(super) fn steps(
         return (steps, membership);
     }
 
-    // The chain may need this node's vote to commit. Its restart then precedes any reconfiguration.
-    let renewal = key_renewal(view, epoch_number.0, participation, replaces);
-    let is_live = can_commit(participation, epoch);
+    let key_restart =
+        restart_for_new_key(view, epoch.validators.epoch.0, participation, replaces_lost(view));
+    let mut planner = Planner { view, epoch, budget, is_epoch_recorded, steps, membership };
     if let Some(reconfiguration) = admin_key_change(view, epoch) {
-        membership.progress.clone_from(&reconfiguration.description);
-        membership.blocked = false;
-        if !is_live {
-            membership.progress.push_str(", once the chain decides");
+        let is_submitting = planner.change_admin_key(reconfiguration);
+        planner.restart_unless_submitting(key_restart, is_submitting);
+        return (planner.steps, planner.membership);
+    }
+
+    // A chain that cannot commit may need the restarted node's vote, so the restart goes first.
+    let restart_goes_first = key_restart.is_some() && !can_commit(participation, epoch);
+    let is_submitting = match pod_changes.order {
+        Some(change) if is_epoch_recorded && !restart_goes_first => {
+            planner.change_pod(change, &joining_nodes, is_first_validator)
         }
-        let is_submitting = is_live && is_recorded;
-        steps.extend(is_submitting.then(|| Step::Reconfigure(Box::new(reconfiguration))));
-        steps.extend(renewal.filter(|_| !is_submitting || view.reconfiguration_failed));
-        return (steps, membership);
-    }
-
-    // The volume of one that left is marked before the next one leaves.
-    let mut is_submitting = false;
-    if let Some(pending) =
-        pending_changes.order.filter(|_| is_recorded && (is_live || renewal.is_none()))
-    {
-        let reconfiguration = build_reconfiguration(view, epoch, &joining_nodes, pending);
-        let (step, waits) = reconfiguration.map_or((None, None), |reconfiguration| {
-            signatures::next_step(view, epoch, reconfiguration, now_ms)
-        });
-        is_submitting = waits.is_none();
-        membership.wait(waits);
-
-        // The others sign while the new node still copies the chain.
-        let syncing =
-            sync_wait(&joining_nodes, epoch, budget.known_head, pending).filter(|_| is_first);
-        if matches!(step, Some(Step::Reconfigure(_)))
-            && let Some(syncing) = syncing
-        {
-            membership.progress = format!("{}; {syncing}", membership.progress);
-        } else {
-            steps.extend(step);
-        }
-    }
-    steps.extend(renewal.filter(|_| !is_submitting || view.reconfiguration_failed));
-
-    let replaces_no_pod =
-        |steps: &[Step]| !steps.iter().any(|step| matches!(step, Step::ReplacePod { .. }));
-    // A pod that is to join may wait for weeks, for a host or a quota, and holds up nothing else.
-    let only_additions_wait = pending_changes
-        .waits
-        .iter()
-        .all(|(pending, _)| matches!(pending, MembershipChange::Add(_)));
-    let can_overtake = pending_changes.order.is_none()
-        && only_additions_wait
-        && view.cluster.spec.owners().is_none();
-    let pods_blocked = membership.blocked;
-    let pod_progress =
-        if can_overtake { std::mem::take(&mut membership.progress) } else { String::new() };
-
-    let external_next =
-        external::next(view, epoch, participation, &validators(view, epoch), joined);
-    membership.candidates.extend(external_next.candidates);
-    // Pods come first. If these wait, perhaps a machine has to leave before they can go on.
-    let is_next = pending_changes.order.is_none() && is_live;
-    if let Some(reconfiguration) = external_next.order.filter(|_| is_next) {
-        membership.progress = reconfiguration.description.clone();
-        membership.blocked = false;
-        if is_recorded && replaces_no_pod(&steps) {
-            steps.push(Step::Reconfigure(Box::new(reconfiguration)));
-        }
-    }
-
-    if membership.progress.is_empty()
-        && let Some(replacement) = byzantine::replacement(view, epoch, budget)
-    {
-        membership.progress = replacement.progress;
-        membership.blocked = replacement.blocked;
-        steps.extend(replacement.step.filter(|_| is_recorded && replaces_no_pod(&steps)));
-    }
-
-    // Rotate keys only while no other change is under way. If other owners are already signing the
-    // rotation of one key, continue with that one.
-    let mut due = rotation::due(view, budget);
-    let rotating = signatures::rotating(view, epoch, now_ms).filter(|id| due.contains(id));
-    if let Some(id) = rotating {
-        due = vec![id];
-    }
-
-    // An owner who is to leave has no validator any more by now.
-    // A mistake in the spec is reported last, so that it blocks no key rotation.
-    let desired = owners::desired(view, epoch);
-    let spec_error = desired.as_ref().err().cloned();
-    if membership.progress.is_empty() && rotating.is_none() && spec_error.is_none() {
-        let may_submit = is_recorded && replaces_no_pod(&steps);
-        steps.extend(plan_change(view, epoch, budget, may_submit, desired, &mut membership));
-    }
-
-    if membership.progress.is_empty() && !due.is_empty() {
-        let next = rotate(view, epoch, budget, &due);
-        membership.progress = next.progress;
-        membership.blocked = next.blocked;
-        let reconfiguration =
-            next.reconfiguration.filter(|_| is_recorded && replaces_no_pod(&steps));
-        let (step, waits) = reconfiguration.map_or((None, None), |reconfiguration| {
-            signatures::next_step(view, epoch, reconfiguration, now_ms)
-        });
-        membership.wait(waits);
-        steps.extend(step);
-    }
-
-    if membership.progress.is_empty() {
-        let may_submit = is_recorded && replaces_no_pod(&steps);
-        let desired = protocol::desired(view, epoch, is_live);
-        steps.extend(plan_change(view, epoch, budget, may_submit, desired, &mut membership));
-        membership.blocked &= !protocol::waits_only_for_pods(view, epoch);
-    }
-
-    // A machine may be away for weeks, and holds up nothing else.
-    if membership.progress.is_empty() && !external_next.waits.is_empty() {
-        membership.progress = external_next.waits;
-        membership.blocked = true;
-    }
-    if membership.progress.is_empty()
-        && let Some(fault) =
-            spec_error.or_else(|| volumes::foreign(view)).or_else(|| rotation::fault(view, epoch))
-    {
-        membership.progress = fault;
-        membership.blocked = true;
-    }
-
-    if membership.progress.is_empty() {
-        membership.progress = pod_progress;
-    } else if !pod_progress.is_empty() {
-        membership.progress = format!("{pod_progress}; {}", membership.progress);
-        membership.blocked &= pods_blocked;
-    }
+        _ => false,
+    };
+    planner.restart_unless_submitting(key_restart, is_submitting);
+    planner.plan_after_pods(&pod_changes);
 
     let (step, request) = signatures::handle_signature_request(view, epoch, now_ms);
-    steps.extend(step);
-    membership.signature_request = request;
-    (steps, membership)
+    planner.steps.extend(step);
+    planner.membership.signature_request = request;
+    (planner.steps, planner.membership)
+}
+
+/// Returns true if a validator that lost its volume is replaced without a person.
+fn replaces_lost(view: &ClusterView) -> bool {
+    view.cluster.spec.remediation.lost_volume == LostVolume::Replace
+}
+
+/// Returns true if a validator that provably violated the protocol, and is therefore `suspected`,
+/// is replaced without a person.
+fn replaces_suspects(view: &ClusterView) -> bool {
+    view.cluster.spec.remediation.byzantine == Byzantine::Replace
+}
+
+/// Returns true if the joining node at `ordinal` may copy the chain as a learner.
+///
+/// If the policy leaves a lost volume to a person, the validator's new volume stays empty.
+fn may_copy_chain(
+    view: &ClusterView,
+    participation: &Participation,
+    ordinal: usize,
+    node: &JoiningNode,
+) -> bool {
+    // A volume whose key was a validator's is not new: its node was offline, and has to learn that
+    // its epoch ended.
+    let has_old_volume = view.is_key_used(&node.key);
+    let is_addition_or_suspect =
+        participation.at(ordinal).is_none_or(|member| replaces_suspects(view) && member.suspected);
+    replaces_lost(view) || has_old_volume || is_addition_or_suspect
+}
+
+/// Returns the validator that joined at the start of `epoch`, if one did. Those of the genesis
+/// (epoch 0) do not count.
+fn last_joined(epoch: &ProvenEpoch) -> Option<NodeId> {
+    let number = epoch.validators.epoch;
+    if number.0 == 0 {
+        return None;
+    }
+    epoch.validators.members.iter().find(|member| member.since == number).map(|member| member.id)
+}
+
+/// Returns the changes that this cluster's pods need, and whether they come from
+/// [`first_validator`]. Their `order` is the change to submit now, and `waits` has those that
+/// cannot be submitted yet.
+fn pod_changes(
+    view: &ClusterView,
+    epoch: &ProvenEpoch,
+    budget: &Budget<'_>,
+    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
+) -> (PendingChanges, bool) {
+    // The chain never accepts a key twice.
+    let fresh =
+        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
+    let join_candidates = fresh.map(|(ordinal, (_, joining_node))| {
+        let status = &joining_node.status;
+        let candidate = membership::JoinCandidate {
+            key: joining_node.key.clone(),
+            epoch: status.chain_id.as_ref().map(|_| status.epoch),
+            sequence: status.sequence,
+        };
+        (*ordinal, candidate)
+    });
+
+    let signing = signatures::signing(view, epoch, budget.now_ms);
+    let first = first_validator(view, epoch, joining_nodes, replaces_lost(view), signing);
+    let is_first_validator = first.is_some();
+    let mut changes = first.unwrap_or_else(|| {
+        let desired = DesiredMembership {
+            count: view.cluster.replicas,
+            epoch: epoch.validators.epoch.0,
+            joined: last_joined(epoch),
+            joining_nodes: &join_candidates.collect(),
+            replaces: replaces_lost(view),
+            replaces_suspects: replaces_suspects(view),
+            signing,
+            // With `spec.members`, validators that are no pods here are not surplus. They belong to
+            // other owners, or are machines that `external` adds and removes.
+            is_shared: view.cluster.spec.members.is_some(),
+            expels: owners::expelled(view, epoch),
+        };
+        membership::pending_changes(budget.participation, &desired)
+    });
+
+    // `pod_count` ends before the first pod that would get somebody else's volume. The additions
+    // from there on are dropped, so that they hold up no other change.
+    let pod_count = view.pod_count();
+    changes.waits.retain(
+        |(pending, _)| !matches!(pending, MembershipChange::Add(ordinal) if *ordinal >= pod_count),
+    );
+    (changes, is_first_validator)
+}
+
+/// The inputs and the growing result, which the kinds of change share.
+///
+/// The progress message is also a lock: a change that is due sets it, whether it is submitted or
+/// waits, and the kinds of lower priority are then skipped. See [`Self::is_idle`].
+struct Planner<'a> {
+    view: &'a ClusterView,
+    epoch: &'a ProvenEpoch,
+    budget: &'a Budget<'a>,
+    /// Whether [`record_membership`] has nothing to write. Changes wait for that, so that the
+    /// volume of a validator that left is marked before the next one leaves.
+    is_epoch_recorded: bool,
+    steps: Vec<Step>,
+    membership: Membership,
+}
+
+impl Planner<'_> {
+    /// Returns true if no change has set the progress message, so that the next kind has its turn.
+    fn is_idle(&self) -> bool {
+        self.membership.progress.is_empty()
+    }
+
+    /// Returns true if a change may be submitted. A reconfiguration changes the quorum, so none is
+    /// added to a plan that already restarts a pod.
+    fn may_submit(&self) -> bool {
+        let restarts_pod = self.steps.iter().any(|step| matches!(step, Step::ReplacePod { .. }));
+        self.is_epoch_recorded && !restarts_pod
+    }
+
+    /// Plans the restart from [`restart_for_new_key`], unless a reconfiguration is submitted now.
+    /// One that has failed before does not hold the restart up.
+    fn restart_unless_submitting(&mut self, restart: Option<Step>, is_submitting: bool) {
+        if !is_submitting || self.view.reconfiguration_failed {
+            self.steps.extend(restart);
+        }
+    }
+
+    /// Reports the replacement of the admin key. Returns true if it is submitted now.
+    fn change_admin_key(&mut self, reconfiguration: Reconfiguration) -> bool {
+        self.membership.progress.clone_from(&reconfiguration.description);
+        self.membership.blocked = false;
+        if !can_commit(self.budget.participation, self.epoch) {
+            self.membership.progress.push_str(", once the chain decides");
+            return false;
+        }
+
+        if self.is_epoch_recorded {
+            self.steps.push(Step::Reconfigure(Box::new(reconfiguration)));
+        }
+        self.is_epoch_recorded
+    }
+
+    /// Submits the change of a pod, or collects the other owners' signatures for it. Returns false
+    /// while signatures are missing.
+    fn change_pod(
+        &mut self,
+        change: MembershipChange,
+        joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
+        is_first_validator: bool,
+    ) -> bool {
+        let Self { view, epoch, budget, .. } = *self;
+        let reconfiguration = build_reconfiguration(view, epoch, joining_nodes, change);
+        let (step, signature_wait) = reconfiguration.map_or((None, None), |reconfiguration| {
+            signatures::next_step(view, epoch, reconfiguration, budget.now_ms)
+        });
+        let has_signatures = signature_wait.is_none();
+        self.membership.wait(signature_wait);
+
+        // The other owners sign for a first validator while its node still copies the chain. Only
+        // the submission waits until the node has caught up.
+        if is_first_validator
+            && matches!(step, Some(Step::Reconfigure(_)))
+            && let Some(syncing) = sync_wait(joining_nodes, epoch, budget.known_head, change)
+        {
+            self.membership.progress = format!("{}; {syncing}", self.membership.progress);
+        } else {
+            self.steps.extend(step);
+        }
+        has_signatures
+    }
+
+    /// Plans the kinds of change that rank below the pods.
+    ///
+    /// A pod that is to join may wait for weeks, for a host or a quota. In a chain of one owner,
+    /// the other kinds overtake it: its message is set aside, which releases the lock, and is put
+    /// in front of theirs afterwards.
+    fn plan_after_pods(&mut self, pod_changes: &PendingChanges) {
+        let has_pod_change = pod_changes.order.is_some();
+        let only_additions_wait =
+            pod_changes.waits.iter().all(|(change, _)| matches!(change, MembershipChange::Add(_)));
+        let has_one_owner = self.view.cluster.spec.owners().is_none();
+        let can_overtake = !has_pod_change && only_additions_wait && has_one_owner;
+        let pods_blocked = self.membership.blocked;
+        let pod_progress = if can_overtake {
+            std::mem::take(&mut self.membership.progress)
+        } else {
+            String::new()
+        };
+
+        self.plan_by_priority(has_pod_change);
+
+        if self.is_idle() {
+            self.membership.progress = pod_progress;
+        } else if !pod_progress.is_empty() {
+            self.membership.progress = format!("{pod_progress}; {}", self.membership.progress);
+            // Two changes are reported, and the status is blocked only if both are.
+            self.membership.blocked &= pods_blocked;
+        }
+    }
+
+    /// Gives each kind of change below the pods its turn, until one sets the progress message.
+    fn plan_by_priority(&mut self, has_pod_change: bool) {
+        let Self { view, epoch, budget, .. } = *self;
+        let machine_wait = self.change_machine(has_pod_change);
+
+        if self.is_idle()
+            && let Some(replacement) = byzantine::replacement(view, epoch, budget)
+        {
+            self.membership.progress = replacement.progress;
+            self.membership.blocked = replacement.blocked;
+            if self.may_submit() {
+                self.steps.extend(replacement.step);
+            }
+        }
+
+        // If other owners are already signing the rotation of one key, it is completed first.
+        let mut due_keys = rotation::due(view, budget);
+        let being_signed =
+            signatures::rotating(view, epoch, budget.now_ms).filter(|id| due_keys.contains(id));
+        if let Some(id) = being_signed {
+            due_keys = vec![id];
+        }
+
+        // The validators of an expelled owner are removed as pod changes, so they are gone by now.
+        // A mistake in the spec is reported last, so that it blocks no key rotation.
+        let owner_change = owners::desired(view, epoch);
+        let spec_error = owner_change.as_ref().err().cloned();
+        if self.is_idle() && being_signed.is_none() && spec_error.is_none() {
+            self.change_owners_or_protocol(owner_change);
+        }
+
+        if self.is_idle() && !due_keys.is_empty() {
+            self.rotate_key(&due_keys);
+        }
+
+        if self.is_idle() {
+            let upgrade = protocol::desired(view, epoch, can_commit(budget.participation, epoch));
+            self.change_owners_or_protocol(upgrade);
+            // A rollout of gateways or backup pods ends that wait without a person.
+            if protocol::waits_only_for_pods(view, epoch) {
+                self.membership.blocked = false;
+            }
+        }
+
+        // A machine may be away for weeks, so its wait is reported late, and holds up nothing.
+        if self.is_idle() && !machine_wait.is_empty() {
+            self.membership.progress = machine_wait;
+            self.membership.blocked = true;
+        }
+        if self.is_idle()
+            && let Some(fault) = spec_error
+                .or_else(|| volumes::foreign(view))
+                .or_else(|| rotation::fault(view, epoch))
+        {
+            self.membership.progress = fault;
+            self.membership.blocked = true;
+        }
+    }
+
+    /// Plans the next change of a machine outside of Kubernetes. Returns why one waits, or an empty
+    /// string.
+    ///
+    /// A pod change that can be submitted comes first. One that waits does not, because a machine
+    /// may have to leave before it can go on. So this replaces the pods' progress message.
+    fn change_machine(&mut self, has_pod_change: bool) -> String {
+        let Self { view, epoch, budget, .. } = *self;
+        let recipients = validators(view, epoch);
+        let next =
+            external::next(view, epoch, budget.participation, &recipients, last_joined(epoch));
+        self.membership.candidates.extend(next.candidates);
+
+        if !has_pod_change
+            && can_commit(budget.participation, epoch)
+            && let Some(reconfiguration) = next.order
+        {
+            self.membership.progress = reconfiguration.description.clone();
+            self.membership.blocked = false;
+            if self.may_submit() {
+                self.steps.push(Step::Reconfigure(Box::new(reconfiguration)));
+            }
+        }
+        next.waits
+    }
+
+    /// Reports the rotation of the `due` keys, and submits the next one if it may go ahead.
+    fn rotate_key(&mut self, due: &[NodeId]) {
+        let next = rotate(self.view, self.epoch, self.budget, due);
+        self.membership.progress = next.progress;
+        self.membership.blocked = next.blocked;
+        if self.may_submit()
+            && let Some(reconfiguration) = next.reconfiguration
+        {
+            self.submit_once_signed(reconfiguration);
+        }
+    }
+
+    /// Reports a change of the owners or of the protocol version, and submits it if it may go
+    /// ahead. `desired` has its description, or as an error the reason why it is blocked.
+    fn change_owners_or_protocol(
+        &mut self,
+        desired: Result<Option<(String, ReconfigurationKind)>, String>,
+    ) {
+        let (description, change) = match desired {
+            Ok(Some(desired)) => desired,
+            Ok(None) => return,
+            Err(reason) => {
+                self.membership.progress = reason;
+                self.membership.blocked = true;
+                return;
+            }
+        };
+
+        self.membership.progress.clone_from(&description);
+        if !can_commit(self.budget.participation, self.epoch) {
+            self.membership.progress.push_str(", once the chain decides");
+        } else if self.may_submit() {
+            let reconfiguration = Reconfiguration {
+                epoch: self.epoch.validators.epoch,
+                description,
+                change,
+                validators: validators(self.view, self.epoch),
+                signed: None,
+            };
+            self.submit_once_signed(reconfiguration);
+        }
+    }
+
+    /// Submits a reconfiguration, or first collects the signatures of the other owners.
+    fn submit_once_signed(&mut self, reconfiguration: Reconfiguration) {
+        let (step, signature_wait) =
+            signatures::next_step(self.view, self.epoch, reconfiguration, self.budget.now_ms);
+        self.membership.wait(signature_wait);
+        self.steps.extend(step);
+    }
 }
 
 /// Returns the reconfiguration that replaces the admin key, if the spec asks for that.
@@ -312,61 +487,25 @@ fn admin_key_change(view: &ClusterView, epoch: &ProvenEpoch) -> Option<Reconfigu
     })
 }
 
-/// Reports a change of the owners or of the protocol version in `membership`, and returns its next
-/// step.
-fn plan_change(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    budget: &Budget<'_>,
-    may_submit: bool,
-    desired: Result<Option<(String, ReconfigurationKind)>, String>,
-    membership: &mut Membership,
-) -> Option<Step> {
-    let (description, change) = match desired {
-        Ok(desired) => desired?,
-        Err(waits) => {
-            membership.progress = waits;
-            membership.blocked = true;
-            return None;
-        }
-    };
-
-    membership.progress.clone_from(&description);
-    if !can_commit(budget.participation, epoch) {
-        membership.progress.push_str(", once the chain decides");
-        return None;
-    }
-    if !may_submit {
-        return None;
-    }
-
-    let reconfiguration = Reconfiguration {
-        epoch: epoch.validators.epoch,
-        description,
-        change,
-        validators: validators(view, epoch),
-        signed: None,
-    };
-    let (step, waits) = signatures::next_step(view, epoch, reconfiguration, budget.now_ms);
-    membership.wait(waits);
-    step
-}
-
 /// Returns true if the chain can commit, and no newer epoch has begun.
 ///
 /// No pod is replaced while a reconfiguration is pending, so one that the chain cannot execute
 /// would block the repair of the chain.
 fn can_commit(participation: &Participation, epoch: &ProvenEpoch) -> bool {
+    // `divided_at` is a sequence at which the validators report conflicting chain hashes.
+    let is_divided = participation.agreement.divided_at.is_some();
+    // The term is the epoch and the leader on which enough nodes agree to include an honest one.
     let term = participation.agreement.term.as_ref();
-    participation.agreement.divided_at.is_none()
-        && term.is_some_and(|term| term.epoch == epoch.validators.epoch.0)
-        && participation.members.iter().filter(|member| member.votes()).count()
-            >= participation.quorum.q
+    let is_current_epoch = term.is_some_and(|term| term.epoch == epoch.validators.epoch.0);
+    let voters = participation.members.iter().filter(|member| member.votes()).count();
+    !is_divided && is_current_epoch && voters >= participation.quorum.q
 }
 
 /// Returns a message if so many validators lost their keys that the others are no quorum. No
 /// reconfiguration can then ever give them new keys.
 fn quorum_loss(view: &ClusterView, participation: &Participation) -> Option<String> {
+    // A key is lost if the pod presents a new one, or if its volume was restored from an older copy
+    // (`Stale`), with which a node never votes again.
     let is_lost = |ordinal: usize, state: MemberState| match view.reports.get(&ordinal) {
         Some(Report::JoiningNode(joining_node)) => !view.is_key_used(&joining_node.key),
         _ => state == MemberState::Stale,
@@ -376,10 +515,13 @@ fn quorum_loss(view: &ClusterView, participation: &Participation) -> Option<Stri
         .filter(|member| member.ordinal.is_some_and(|ordinal| is_lost(ordinal, member.state)));
     let lost: Vec<&str> = lost.map(|member| member.name.as_str()).collect();
 
-    // In a later epoch they may have other keys, and the chain more validators. One of several
-    // owners hears of it from its own validators alone.
-    let is_known = view.cluster.spec.owners().is_none() || view.confirms_epoch(false);
-    let is_known = is_known && !view.lacks_epochs();
+    // The loss is certain only in the newest epoch: in a later one, these validators may have new
+    // keys, and the chain more validators. One of several owners learns of a later epoch only from
+    // its own validators, so they have to confirm this one.
+    let needs_stable_checkpoint = false;
+    let is_epoch_confirmed =
+        view.cluster.spec.owners().is_none() || view.confirms_epoch(needs_stable_checkpoint);
+    let is_certain = is_epoch_confirmed && !view.lacks_epochs();
 
     // An earlier backup lacks what became final since. Only a single owner can replace a chain.
     let spec = &view.cluster.spec;
@@ -391,7 +533,8 @@ fn quorum_loss(view: &ClusterView, participation: &Participation) -> Option<Stri
         "restore a backup (`kubectl creto restore`)"
     };
 
-    (is_known && participation.members.len() < participation.quorum.q + lost.len()).then(|| {
+    let too_few_remain = participation.members.len() < participation.quorum.q + lost.len();
+    (is_certain && too_few_remain).then(|| {
         format!(
             "the volumes of {} are new or older copies, so that their keys are lost, and without a \
              quorum nobody can replace these: restore the original volumes, or {remedy}",
@@ -429,6 +572,7 @@ fn first_validator(
     let possible: Vec<MembershipChange> = possible.collect();
     let next = *possible.first()?;
 
+    // The change that is being signed is kept only while the spec still asks for its pod.
     let signing = signing.filter(|pending| match pending {
         MembershipChange::Replace(_, ordinal) => *ordinal < view.cluster.replicas,
         MembershipChange::Add(ordinal) => is_new && *ordinal < view.cluster.replicas,
@@ -512,7 +656,8 @@ fn rotate(
     RotationProgress { reconfiguration, progress: format!("{remaining}{suffix}"), blocked: false }
 }
 
-/// Returns the attested nodes that are not validators, at ordinals where the spec asks for one.
+/// Returns the nodes that are not validators, at ordinals where the spec asks for one. Each is
+/// attested: it has proved which pod it runs in and which key it holds.
 fn joining_nodes(view: &ClusterView) -> BTreeMap<usize, (Contact, &JoiningNode)> {
     let desired = view.reports.iter().filter(|(ordinal, _)| **ordinal < view.cluster.replicas);
     desired
@@ -529,7 +674,8 @@ fn joining_nodes(view: &ClusterView) -> BTreeMap<usize, (Contact, &JoiningNode)>
         .collect()
 }
 
-/// Returns the contacts of the validators that responded in this reconcile.
+/// Returns the contacts of the validators that responded in this reconcile. In contrast,
+/// [`ClusterView::validators`] returns the ordinals of all validators, silent ones included.
 pub(crate) fn validators(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Contact> {
     let members = epoch.validators.members.iter();
     members
@@ -578,7 +724,8 @@ fn learner_steps<'a>(
 ///
 /// It records only an epoch that `w` validators confirm, which is enough to include an honest one.
 fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
-    if epoch.validators.epoch.0 == 0 || !view.confirms_epoch(false) {
+    let needs_stable_checkpoint = false;
+    if epoch.validators.epoch.0 == 0 || !view.confirms_epoch(needs_stable_checkpoint) {
         return Vec::new();
     }
 
@@ -614,13 +761,16 @@ fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
 /// Returns the restart of the next node whose key can never vote again.
 ///
 /// On start the node loads its next key, or else generates one. It does not vote, so removing it
-/// costs no disruption budget, even if its validator is to leave.
-fn key_renewal(
+/// costs no disruption budget, even if its validator is to leave. Such a node either presents a key
+/// that the chain has already used, or runs on an older copy of its volume (`Stale`). The latter
+/// restarts only if the policy `replaces` lost volumes.
+fn restart_for_new_key(
     view: &ClusterView,
     epoch: u64,
     participation: &Participation,
     replaces: bool,
 ) -> Option<Step> {
+    // No pod is replaced while the validators report conflicting chain hashes.
     if participation.agreement.divided_at.is_some() {
         return None;
     }
@@ -677,7 +827,9 @@ fn build_reconfiguration(
 
     let mut recipients = validators(view, epoch);
     // An owner without a validator submits through the joining node.
-    if let (true, ReconfigurationKind::Joins(_, node)) = (recipients.is_empty(), &change) {
+    if recipients.is_empty()
+        && let ReconfigurationKind::Joins(_, node) = &change
+    {
         recipients.push(node.clone());
     }
     Some(Reconfiguration {
@@ -712,7 +864,8 @@ fn progress(
     pending_changes: &PendingChanges,
 ) -> String {
     let desired = view.cluster.replicas;
-    // A pod that is no validator in an earlier epoch may be one by now.
+    // Only an earlier epoch is proven, so `pending_changes` may list pods that have joined since.
+    // The count in the status is reported instead.
     if view.lacks_epochs() && view.cluster.spec.owners().is_none() {
         let known = view.cluster.status.replicas.and_then(|known| usize::try_from(known).ok());
         let message = known.filter(|known| *known != desired).map(|known| {

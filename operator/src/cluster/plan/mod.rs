@@ -86,6 +86,7 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
     let has_pods = !foreign.iter().any(|(key, _)| key.kind == Kind::StatefulSet);
     let can_continue = view.cluster.status.bootstrapped && has_pods;
 
+    // While `kubectl creto restore --lost-quorum` deletes the chain, nothing may be repaired.
     let decision = match (replacement::waits(view), &name_conflict) {
         (Some(message), _) => Err(Blocker::Terminating(message)),
         (None, Some(error)) if !can_continue => Err(Blocker::Refused(error.clone())),
@@ -131,6 +132,8 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
         Ok(identity) => plan_chain(view, settings, &identity, now_ms, &mut plan),
     }
 
+    // No node restarts while an object that its new pod would be created from, or protected by,
+    // belongs to someone else.
     let gateway_keys = resources::gateway_keys(&view.cluster);
     let affects_nodes = |key: &Key| key.kind.precedes_replacement() && !gateway_keys.contains(key);
     if foreign.iter().any(|(key, _)| affects_nodes(key)) {
@@ -184,7 +187,10 @@ fn bootstrap_blocker(view: &ClusterView) -> Option<Blocker> {
         )));
     }
 
-    let message = volumes::foreign(view).filter(|_| view.genesis == GenesisConfigMap::Missing)?;
+    if view.genesis != GenesisConfigMap::Missing {
+        return None;
+    }
+    let message = volumes::foreign(view)?;
     Some(Blocker::Refused(TerminalError { reason: TerminalReason::NameTaken, message }))
 }
 
@@ -199,6 +205,98 @@ fn plan_chain(
     now_ms: u64,
     plan: &mut Plan,
 ) {
+    maintain_genesis(view, plan);
+
+    let retention = volumes::retention(view, identity);
+    // If the volumes are to outlive the CretoCluster (`goes: false`), no node may accept writes
+    // until their owner references are removed. So the genesis is pushed to no node before that.
+    let is_retention_settled =
+        !retention.iter().any(|step| matches!(step, Step::SetRetention { goes: false, .. }));
+    plan.steps.extend(retention);
+
+    let closed_window = window::closed(&view.cluster.spec, now_ms);
+    let object_steps =
+        plan_objects(view, settings, identity, closed_window.as_deref(), &mut plan.assessment);
+    if is_hibernating(view) {
+        let gateways = resources::gateway_pods(&view.cluster, &view.live);
+        plan.assessment.hibernation = Some(view.pods.len() + gateways);
+        // Without nodes only the first epoch may be known. Later members stay in the status.
+        plan.assessment.membership.candidates =
+            members::candidates(view, &plan.assessment.participation, now_ms);
+        plan.steps.extend(object_steps);
+        return;
+    }
+
+    let revision = settled_revision(view, &object_steps);
+    if let Some(epoch) = &view.epoch {
+        plan.steps.extend(gateway_access::steps(view, epoch));
+    }
+    if let Some(signed) = &identity.genesis {
+        // One of several owners rewrites its file for the others, if that is missing.
+        plan.steps.extend(ceremony::again(view, &signed.genesis));
+    }
+    plan.assessment.behind = behind(view, &object_steps);
+    plan.steps.extend(object_steps);
+    plan.steps.extend(repair::retry_pods(view, now_ms));
+    plan.steps.extend(volumes::expansions(view));
+    if revision.is_some() {
+        plan.steps.extend(volumes::failed_claims(view, identity));
+    }
+
+    // The budget borrows a copy, because the assessment changes below.
+    let participation = plan.assessment.participation.clone();
+    let last_sequence = view.cluster.status.sequence.unwrap_or_default();
+    let budget = Budget {
+        participation: &participation,
+        bootstrapped: identity.genesis.is_some(),
+        now_ms,
+        known_head: u64::try_from(last_sequence).unwrap_or_default(),
+        accepted: view.cluster.accepts_disruption,
+        min_ready_ms: plan.assessment.min_ready_ms,
+    };
+    let outdated = outdated_pods(view, revision);
+    assess_pods(view, revision, &outdated, &budget, &mut plan.assessment);
+
+    let (membership_steps, membership) = if is_retention_settled {
+        plan_membership(view, identity, &budget)
+    } else {
+        Default::default()
+    };
+    let mut pod_replacement =
+        choose_pod(view, revision, &outdated, &budget, closed_window, &mut plan.assessment);
+    if membership_steps.iter().any(|step| excludes_pod_replacement(view, step)) {
+        pod_replacement = None;
+    }
+    plan.assessment.membership = membership;
+
+    if let Some(genesis) = &identity.genesis {
+        if is_retention_settled {
+            plan.steps.extend(pushes(view, genesis, pod_replacement.as_ref()));
+        }
+    } else if let Some(too_old) = too_old_release(view) {
+        // A genesis is immutable, so none is created for nodes that might be unable to run it.
+        plan.assessment.image_held = Some(too_old.clone());
+        plan.assessment.stage = Stage::Bootstrapping(too_old);
+        plan.steps.extend(pod_replacement);
+        return;
+    } else {
+        let pods_are_current = revision.is_some() && outdated.is_empty();
+        plan_genesis(view, identity, pods_are_current, now_ms, plan);
+    }
+
+    // `kubectl creto restore --lost-quorum` is replacing the chain. No membership change is made,
+    // because if the quorum returned, it could replace a volume that is about to be backed up.
+    if view.cluster.is_being_replaced() {
+        plan.steps.extend(pod_replacement.filter(|step| recreates_unschedulable_pod(view, step)));
+    } else {
+        plan.steps.extend(membership_steps);
+        plan.steps.extend(pod_replacement);
+    }
+}
+
+/// Recreates the genesis ConfigMap if it is not `stored`, and otherwise keeps its records of the
+/// image and the safeguards current.
+fn maintain_genesis(view: &ClusterView, plan: &mut Plan) {
     if let GenesisConfigMap::Present { genesis, created_for, stored: false, .. } = &view.genesis {
         let genesis = Arc::clone(genesis);
         let created_for = created_for.clone();
@@ -217,121 +315,114 @@ fn plan_chain(
     {
         plan.steps.push(Step::NoteSafeguards(safeguards));
     }
+}
 
-    let retention = volumes::retention(view, identity);
-    // If the volumes are to outlive the CretoCluster, no node may accept writes until their owner
-    // references are removed.
-    let is_retention_settled =
-        !retention.iter().any(|step| matches!(step, Step::SetRetention { goes: false, .. }));
-    plan.steps.extend(retention);
+/// Returns the steps that create, repair and remove the owned objects.
+///
+/// `closed_window` is the message about the next maintenance window, if none is open.
+fn plan_objects(
+    view: &ClusterView,
+    settings: &Settings,
+    identity: &ChainIdentity,
+    closed_window: Option<&str>,
+    assessment: &mut Assessment,
+) -> Vec<Step> {
+    let members = assessment.participation.members.iter();
+    let remote_voters = members.filter(|member| !member.is_ours() && member.votes()).count();
 
-    let remote_voters = plan
-        .assessment
-        .participation
-        .members
-        .iter()
-        .filter(|member| !member.is_ours() && member.votes())
-        .count();
-    let closed_window = window::closed(&view.cluster.spec, now_ms);
-    // While clients migrate to tokens, the gateway keeps no earlier image. That one may require
-    // tokens as soon as there are any, which would cut off writers.
+    // Outside of a window the gateway keeps its image, unless clients are migrating to tokens. An
+    // earlier image may require tokens as soon as there are any, which would cut off writers.
     let api = view.cluster.spec.api.as_ref();
     let is_migrating = api.is_some_and(|api| api.authenticates() && api.admits_anonymous());
-    let kept_gateway_image = window::kept_gateway_image(view, settings)
-        .filter(|_| closed_window.is_some() && !is_migrating);
-    plan.assessment.gateway_window_waits = kept_gateway_image.and(closed_window.clone());
+    let kept_gateway_image = if closed_window.is_some() && !is_migrating {
+        window::kept_gateway_image(view, settings)
+    } else {
+        None
+    };
+    if kept_gateway_image.is_some() {
+        assessment.gateway_window_waits = closed_window.map(str::to_owned);
+    }
 
-    let mut object_steps =
-        repair::objects(view, settings, identity, remote_voters, kept_gateway_image);
-    object_steps.extend(repair::leftovers(view));
+    let mut steps = repair::objects(view, settings, identity, remote_voters, kept_gateway_image);
+    steps.extend(repair::leftovers(view));
+    // A disabled gateway stays while clients have no other way to the nodes, or a route exposes it.
     if gateway_access::is_still_needed(view) {
-        object_steps.retain(|step| !gateway_access::affects_client_path(view, step));
+        steps.retain(|step| !gateway_access::affects_client_path(view, step));
     }
-    object_steps.retain(|step| !gateway_access::is_unguarded(view, step));
+    // Gateway pods that require no token wait until the Service is no longer exposed.
+    steps.retain(|step| !gateway_access::is_unguarded(view, step));
+    steps
+}
 
-    if view.cluster.hibernates() {
-        // A paused operator stops no pod, so the cluster hibernates only if it already did.
-        let is_stopped = view.stateful_set().and_then(|set| set.replicas()) == Some(0);
-        if is_stopped || !view.cluster.spec.paused {
-            let gateways = resources::gateway_pods(&view.cluster, &view.live);
-            plan.assessment.hibernation = Some(view.pods.len() + gateways);
-            // Without nodes only the first epoch may be known. Later members stay in the status.
-            plan.assessment.membership.candidates =
-                members::candidates(view, &plan.assessment.participation, now_ms);
-            plan.steps.extend(object_steps);
-            return;
-        }
-    }
+/// Returns true if all pods are stopped, or are being stopped. A paused operator stops no pod, so
+/// a paused cluster hibernates only if it already did.
+fn is_hibernating(view: &ClusterView) -> bool {
+    let is_stopped = view.stateful_set().and_then(|set| set.replicas()) == Some(0);
+    view.cluster.hibernates() && (is_stopped || !view.cluster.spec.paused)
+}
 
-    let is_stateful_set_current = !object_steps.iter().any(|step| match step {
+/// Returns the StatefulSet revision that all pods should have.
+///
+/// It is `None` while `object_steps` change the StatefulSet, or its controller has not seen the
+/// newest template. No pod then counts as outdated, and none restarts for a rollout or a resize.
+fn settled_revision<'a>(view: &'a ClusterView, object_steps: &[Step]) -> Option<&'a str> {
+    let changes_stateful_set = object_steps.iter().any(|step| match step {
         Step::Apply { desired, .. } => desired.key.kind == Kind::StatefulSet,
         other => matches!(other, Step::RecreateStatefulSet { .. } | Step::StampPod { .. }),
     });
-    if let Some(epoch) = &view.epoch {
-        plan.steps.extend(gateway_access::steps(view, epoch));
-    }
-    if let Some(signed) = &identity.genesis {
-        plan.steps.extend(ceremony::again(view, &signed.genesis));
-    }
-    plan.assessment.behind = behind(view, &object_steps);
-    plan.steps.extend(object_steps);
-    plan.steps.extend(repair::retry_pods(view, now_ms));
-    plan.steps.extend(volumes::expansions(view));
+    if changes_stateful_set { None } else { view.revision() }
+}
 
-    let revision = view.revision().filter(|_| is_stateful_set_current);
+/// Returns the ordinals of the pods that do not have the settled `revision`.
+fn outdated_pods(view: &ClusterView, revision: Option<&str>) -> Vec<usize> {
+    let Some(revision) = revision else { return Vec::new() };
+    let outdated = view.pods.iter().filter(|(_, pod)| pod.revision.as_deref() != Some(revision));
+    outdated.map(|(ordinal, _)| *ordinal).collect()
+}
+
+/// Records for the status how far the rollout has come, and which pods share a host or a zone.
+fn assess_pods(
+    view: &ClusterView,
+    revision: Option<&str>,
+    outdated: &[usize],
+    budget: &Budget<'_>,
+    assessment: &mut Assessment,
+) {
     if revision.is_some() {
-        plan.steps.extend(volumes::failed_claims(view, identity));
+        assessment.settled_image = view
+            .stateful_set()
+            .and_then(crate::cluster::view::StatefulSet::image)
+            .map(str::to_string);
     }
-    let outdated: Vec<usize> = match revision {
-        Some(revision) => {
-            let is_current =
-                |pod: &crate::cluster::view::Pod| pod.revision.as_deref() == Some(revision);
-            view.pods
-                .iter()
-                .filter(|(_, pod)| !is_current(pod))
-                .map(|(ordinal, _)| *ordinal)
-                .collect()
-        }
-        None => Vec::new(),
-    };
+    if outdated.is_empty() {
+        // The highest version counts, so that a faulty node cannot get the running image held back.
+        let supported = view.pods.keys().filter_map(|ordinal| view.supported_protocol(*ordinal));
+        assessment.supported_protocol = supported.max();
+    }
+    assessment.outdated = outdated.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
 
-    plan.assessment.settled_image = revision
-        .and_then(|_| view.stateful_set())
-        .and_then(crate::cluster::view::StatefulSet::image)
-        .map(str::to_string);
-    // The highest version counts, so that a faulty node cannot get the running image held back.
-    let supported = view.pods.keys().filter_map(|ordinal| view.supported_protocol(*ordinal));
-    plan.assessment.supported_protocol = supported.max().filter(|_| outdated.is_empty());
-    plan.assessment.outdated =
-        outdated.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
+    assessment.stateful_set_pending = revision.is_none();
+    assessment.unproven_since = budget.unproven_since();
+    assessment.updated =
+        if assessment.stateful_set_pending { 0 } else { view.pods.len() - outdated.len() };
+    assessment.returning = returning(view, budget);
+    assessment.returning_restarted =
+        view.pods.values().any(|pod| pod.restarts > 0 && assessment.returning.contains(&pod.name));
+    assessment.shared_hosts =
+        shared(view, assessment.participation.quorum, "on host", |pod| &pod.host);
+    assessment.shared_zones =
+        shared(view, assessment.participation.quorum, "in zone", |pod| &pod.zone);
+}
 
-    let last_sequence = view.cluster.status.sequence.unwrap_or_default();
-    let budget = Budget {
-        participation: &plan.assessment.participation,
-        bootstrapped: identity.genesis.is_some(),
-        now_ms,
-        known_head: u64::try_from(last_sequence).unwrap_or_default(),
-        accepted: view.cluster.accepts_disruption,
-        min_ready_ms: plan.assessment.min_ready_ms,
-    };
-    plan.assessment.stateful_set_pending = revision.is_none();
-    plan.assessment.unproven_since = budget.unproven_since();
-    plan.assessment.updated =
-        if plan.assessment.stateful_set_pending { 0 } else { view.pods.len() - outdated.len() };
-    plan.assessment.returning = returning(view, &budget);
-    plan.assessment.returning_restarted = view
-        .pods
-        .values()
-        .any(|pod| pod.restarts > 0 && plan.assessment.returning.contains(&pod.name));
-    plan.assessment.shared_hosts =
-        shared(view, plan.assessment.participation.quorum, "on host", |pod| &pod.host);
-    plan.assessment.shared_zones =
-        shared(view, plan.assessment.participation.quorum, "in zone", |pod| &pod.zone);
+/// Plans the membership changes of a bootstrapped chain, without those that need a lost admin key.
+fn plan_membership(
+    view: &ClusterView,
+    identity: &ChainIdentity,
+    budget: &Budget<'_>,
+) -> (Vec<Step>, Membership) {
+    let Some(genesis) = &identity.genesis else { return Default::default() };
+    let (mut membership_steps, mut membership) = membership::steps(view, genesis, budget);
 
-    let (mut membership_steps, mut membership) = match &identity.genesis {
-        Some(genesis) if is_retention_settled => membership::steps(view, genesis, &budget),
-        _ => Default::default(),
-    };
     if let Some(lost) = &identity.admin_key_lost {
         // Without the admin key no reconfiguration can be signed, so a rollout does not wait for
         // one.
@@ -345,103 +436,119 @@ fn plan_chain(
             !is_reconfiguration(step) && !matches!(step, Step::SignReconfiguration(_))
         });
     }
+    (membership_steps, membership)
+}
+
+/// Returns the one pod replacement that the budget allows, and records what the others wait for.
+///
+/// An outdated pod comes first, then one whose file system grows only on a restart.
+fn choose_pod(
+    view: &ClusterView,
+    revision: Option<&str>,
+    outdated: &[usize],
+    budget: &Budget<'_>,
+    closed_window: Option<String>,
+    assessment: &mut Assessment,
+) -> Option<Step> {
+    let mut due = outdated.to_vec();
+    let mut resizing = volumes::awaiting_restart(view, budget.now_ms);
+    assessment.awaiting_restart =
+        resizing.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
 
     // Outside of a maintenance window, only unhealthy pods are replaced.
-    let due =
-        if closed_window.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
-    let resizing = volumes::awaiting_restart(view, now_ms);
-    plan.assessment.awaiting_restart =
-        resizing.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
-    let resizing =
-        if closed_window.is_some() { window::unhealthy(view, &resizing) } else { resizing };
-    plan.assessment.window_waits = closed_window.filter(|_| due.is_empty() && !outdated.is_empty());
+    if closed_window.is_some() {
+        due = window::unhealthy(view, &due);
+        resizing = window::unhealthy(view, &resizing);
+    }
+    if due.is_empty() && !outdated.is_empty() {
+        assessment.window_waits = closed_window;
+    }
 
-    let (pod_replacement, waits) = next_replacement(view, &due, &budget, rollout::NEWEST)
-        .map_or_else(|waits| (None, Some(waits)), |step| (step, None));
+    match next_replacement(view, &due, budget, rollout::NEWEST) {
+        Ok(Some(step)) => return Some(step),
+        Ok(None) => {}
+        Err(denial) => assessment.rollout_waits = Some(denial),
+    }
+    if revision.is_none() || resizing.is_empty() {
+        return None;
+    }
+
     // Pods restart for a resize only if no rollout is due, which would restart them anyway.
-    let pod_replacement = pod_replacement.or_else(|| {
-        let is_due = revision.is_some() && due.is_empty() && !resizing.is_empty();
-        is_due.then(|| next_replacement(view, &resizing, &budget, rollout::RESIZE).ok())??
-    });
-    let pod_replacement = pod_replacement.or_else(|| {
-        rollout::next_full(view, &resizing, &budget, &plan.assessment)
-            .filter(|_| revision.is_some())
-    });
+    if due.is_empty()
+        && let Ok(Some(step)) = next_replacement(view, &resizing, budget, rollout::RESIZE)
+    {
+        return Some(step);
+    }
+    // A node whose volume is full counts as absent already, so its restart needs no quorum.
+    rollout::next_full(view, &resizing, budget, assessment)
+}
 
-    // A reconfiguration changes the quorum, so no pod is replaced in the same plan. A failed one
-    // blocks nothing until it is retried, because it may need the next pod template.
-    let is_disruptive = |step: &Step| match step {
+/// Returns true if no other pod may be replaced in a plan that has this membership step.
+///
+/// A reconfiguration changes the quorum. One that has failed blocks nothing until it is retried,
+/// because it may need the next pod template.
+fn excludes_pod_replacement(view: &ClusterView, step: &Step) -> bool {
+    match step {
         Step::Reconfigure(_) => !view.reconfiguration_failed,
         other => matches!(other, Step::ReplacePod { .. }),
+    }
+}
+
+/// Returns true if `step` recreates an unschedulable pod and keeps its volume. That destroys
+/// nothing, and may bring the quorum back.
+fn recreates_unschedulable_pod(view: &ClusterView, step: &Step) -> bool {
+    match step {
+        Step::ReplacePod { ordinal, volume: None, .. } => {
+            view.pods.get(ordinal).is_some_and(|pod| pod.is_unschedulable)
+        }
+        _ => false,
+    }
+}
+
+/// Returns a message if an attested node runs a release that this operator does not support.
+fn too_old_release(view: &ClusterView) -> Option<String> {
+    view.reports.values().find_map(|report| match report {
+        Report::Attested(node) => version::too_old_release_message(&node.version),
+        _ => None,
+    })
+}
+
+/// Plans the genesis once all nodes are attested, and otherwise reports what the bootstrap waits
+/// for. Several owners agree on theirs by exchanging files, which is called the ceremony.
+fn plan_genesis(
+    view: &ClusterView,
+    identity: &ChainIdentity,
+    pods_are_current: bool,
+    now_ms: u64,
+    plan: &mut Plan,
+) {
+    let preflight = plan.assessment.preflight.as_ref();
+    let participation = &plan.assessment.participation;
+    let founders = attested(view, identity, participation, pods_are_current, preflight);
+    plan.assessment.stage = match founders {
+        Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
+            let (step, waits) = ceremony::next(view, admin, members, now_ms);
+            plan.steps.extend(step);
+            Stage::Bootstrapping(waits)
+        }
+        Ok((admin, mut members)) => {
+            // Only pods restore a backup. The machines outside join that chain later.
+            if view.cluster.spec.bootstrap.is_none() {
+                members.extend(view.cluster.external.iter().cloned());
+            }
+            let admins = AdminPolicy::one(admin);
+            let genesis = Genesis {
+                protocol: protocol::of_new_chain(view),
+                ..Genesis::new(view.cluster.chain(), admins, members, now_ms)
+            };
+            plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
+            Stage::Bootstrapping("all nodes are attested, the genesis is being created".to_string())
+        }
+        Err(waits) => {
+            plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
+            Stage::Bootstrapping(waits.to_string())
+        }
     };
-    let pod_replacement = pod_replacement.filter(|_| !membership_steps.iter().any(is_disruptive));
-    plan.assessment.rollout_waits = waits;
-    plan.assessment.membership = membership;
-
-    if let Some(genesis) = &identity.genesis {
-        if is_retention_settled {
-            plan.steps.extend(pushes(view, genesis, pod_replacement.as_ref()));
-        }
-    } else {
-        let pods_are_current = revision.is_some() && outdated.is_empty();
-        let preflight = plan.assessment.preflight.as_ref();
-
-        // A genesis is immutable, so none is created for nodes that might be unable to run it.
-        let too_old = view.reports.values().find_map(|report| match report {
-            Report::Attested(node) => version::too_old_release_message(&node.version),
-            _ => None,
-        });
-        if let Some(too_old) = too_old {
-            plan.assessment.image_held = Some(too_old.clone());
-            plan.assessment.stage = Stage::Bootstrapping(too_old);
-            plan.steps.extend(pod_replacement);
-            return;
-        }
-
-        let participation = &plan.assessment.participation;
-        let founders = attested(view, identity, participation, pods_are_current, preflight);
-        plan.assessment.stage = match founders {
-            Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
-                let (step, waits) = ceremony::next(view, admin, members, now_ms);
-                plan.steps.extend(step);
-                Stage::Bootstrapping(waits)
-            }
-            Ok((admin, mut members)) => {
-                // Only pods restore a backup. The machines outside join that chain later.
-                if view.cluster.spec.bootstrap.is_none() {
-                    members.extend(view.cluster.external.iter().cloned());
-                }
-                let admins = AdminPolicy::one(admin);
-                let genesis = Genesis {
-                    protocol: protocol::of_new_chain(view),
-                    ..Genesis::new(view.cluster.chain(), admins, members, now_ms)
-                };
-                plan.steps.push(Step::CreateGenesis(Box::new(genesis)));
-                Stage::Bootstrapping(
-                    "all nodes are attested, the genesis is being created".to_string(),
-                )
-            }
-            Err(waits) => {
-                plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
-                Stage::Bootstrapping(waits.to_string())
-            }
-        };
-    }
-
-    // If the quorum returned, a repair could replace a volume that is about to be backed up.
-    if view.cluster.is_being_replaced() {
-        // A pod that is recreated keeps its volume, and may bring the quorum back.
-        let is_stranded = |step: &Step| match step {
-            Step::ReplacePod { ordinal, volume: None, .. } => {
-                view.pods.get(ordinal).is_some_and(|pod| pod.is_unschedulable)
-            }
-            _ => false,
-        };
-        plan.steps.extend(pod_replacement.filter(is_stranded));
-    } else {
-        plan.steps.extend(membership_steps);
-        plan.steps.extend(pod_replacement);
-    }
 }
 
 #[cfg(test)]

@@ -41,7 +41,10 @@ fn claims<'a>(view: &'a ClusterView, key: &Hash) -> BTreeSet<&'a str> {
 fn name_of<'a>(view: &'a ClusterView, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a str> {
     recorded(view, key).or_else(|| {
         let mut names = claims(view, key);
-        let name = names.pop_first().filter(|_| names.is_empty())?;
+        if names.len() > 1 {
+            return None;
+        }
+        let name = names.pop_first()?;
         let has_name = |other: Hash| match recorded(view, &other) {
             Some(known) => known == name,
             None => claims(view, &other).contains(name),
@@ -68,9 +71,10 @@ fn is_owner(view: &ClusterView, epoch: &ProvenEpoch, name: &str) -> bool {
 /// Returns `status.owners`: the current owners, then the former ones.
 pub(super) fn listed(view: &ClusterView) -> Vec<OwnerStatus> {
     let is_current = view.cluster.spec.owners().is_some() && !view.lacks_epochs();
-    let Some(epoch) = view.epoch.as_deref().filter(|_| is_current) else {
+    let Some(epoch) = view.epoch.as_deref() else { return view.cluster.status.owners.clone() };
+    if !is_current {
         return view.cluster.status.owners.clone();
-    };
+    }
 
     let present = &epoch.validators.admins.keys;
     let owners = epoch.admins_ever.iter().map(|key| OwnerStatus {
@@ -118,7 +122,8 @@ fn expel(
         return Ok(());
     }
 
-    // An owner who is to leave may have put another key into its offer.
+    // `text` is a name. The owner who is to leave may have put another key into its offer, so a key
+    // without a known owner could be its real one.
     if let Some(key) = keys.iter().find(|key| owner(view, epoch, key).is_none()) {
         return Err(format!(
             "the owner of admin key {} is unknown; put its offer into ConfigMap {}, or set \
@@ -172,7 +177,8 @@ pub(super) fn desired(
     let mut keys = present.keys.clone();
 
     let is_named = |key: &Hash| Some(key.to_string()) == members.admits;
-    // Whoever was admitted may have left since.
+    // `epoch.used` also has former keys, so an owner who was admitted and has left since is not
+    // admitted again.
     if let Some(id) = &members.admits
         && !epoch.used.iter().any(is_named)
     {

@@ -89,7 +89,8 @@ pub(super) fn desired(
     epoch: &ProvenEpoch,
     can_commit: bool,
 ) -> Result<Option<(String, ReconfigurationKind)>, String> {
-    // Nobody has asked for this raise, so a validator that is away or too old is no fault.
+    // Nobody has asked for the automatic raise. So it is skipped without an error while a validator
+    // is away or too old. `view.cluster.protocol` is the version that the annotation asks for.
     let is_automatic = can_commit
         && view.cluster.spec.owners().is_none()
         && wait_reason(view, epoch, DEFAULT_PROTOCOL).is_none();
@@ -98,7 +99,7 @@ pub(super) fn desired(
         return Ok(None);
     };
 
-    // A rollout may be on its way back to an older release.
+    // The raise waits for the end of a rollout, which may be on its way back to an older release.
     let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
     if !view.pods.values().all(is_newest) {
         return Ok(None);

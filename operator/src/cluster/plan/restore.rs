@@ -192,8 +192,9 @@ pub(crate) fn plan(
 
 /// Adds the next steps to `steps`, and returns the completed restore or the reason to wait.
 ///
-/// A Job for another backup or revision is deleted. While the nodes lack records, the Job gets a
-/// key that they authorize, and a finished Job is retried after a delay.
+/// A Job for another backup is deleted, and so is one of an outdated template (revision) that has
+/// not started. While the nodes lack records, the Job gets a key that they authorize, and a
+/// finished Job is retried after a delay.
 fn advance(
     builder: &JobBuilder<'_>,
     target: &Target,
@@ -214,17 +215,20 @@ fn advance(
             let message = "it exists but does not belong to this CretoCluster; delete or rename it";
             return Err(RestoreWait::Job { job, failure: message.to_owned().into() });
         };
-        if *restores != builder.restores(&target.args) || live.is_outdated(&builder.revision()) {
+        let is_for_other_backup = *restores != builder.restores(&target.args);
+        if is_for_other_backup || live.is_outdated(&builder.revision()) {
             steps.push(RestoreStep::DeleteJob(Box::new(live.job.clone())));
             return Err(RestoreWait::Records { sequence, job });
         }
-        steps.extend(
-            live.stop_sidecars().map(|_| RestoreStep::StopSidecars(Box::new(live.clone()))),
-        );
+        // `stop_sidecars` returns a patch if only sidecars keep the Job active.
+        if live.stop_sidecars().is_some() {
+            steps.push(RestoreStep::StopSidecars(Box::new(live.clone())));
+        }
     }
 
     let run = live.map(|live| &live.run);
     if let Some(origin) = agreed(run, &snapshot.responses, target.chain_id) {
+        // From `origin.time_ms` on, no payload of the old chain can execute again in the new one.
         return match origin.time_ms.saturating_sub(now.as_millisecond().unsigned_abs()) {
             0 => {
                 let warning = live.and_then(|live| with_untested_write(warning(run), &live.job));
@@ -234,6 +238,7 @@ fn advance(
         };
     }
 
+    // The Job's key comes from its Secret, or from fresh entropy if there is no Secret yet.
     let Some(seed) = snapshot.key.as_ref().map_or(Some(snapshot.entropy), |key| builder.seed(key))
     else {
         let message = format!("Secret {job} is not of this CretoCluster; delete it, if it stays");
@@ -274,15 +279,20 @@ fn warning(run: Option<&Run>) -> Option<RestoreWarning> {
         )
     });
 
+    // These are the codes that matter. A result without a list of codes is never harmless.
     let codes = result["warningCodes"].as_array().map(|codes| {
         let codes = codes.iter().filter_map(serde_json::Value::as_str);
         Vec::from_iter(codes.filter(|code| !HARMLESS_WARNINGS.contains(code)))
     });
     let is_harmless = newer.is_none() && codes.as_ref().is_some_and(Vec::is_empty);
-    let omitted = result["warning"].as_str().filter(|_| !is_harmless).map(str::to_owned);
+    let omitted = if is_harmless { None } else { result["warning"].as_str().map(str::to_owned) };
 
-    let codes = codes.filter(|_| newer.is_none()).unwrap_or_default();
-    let kind = if codes == ["only_copy"] {
+    // `only_copy` means that a short restore left the older records in the bucket alone. That and
+    // a failed test write lose no record. Every other code, and a newer backup, is a rollback.
+    let codes = codes.unwrap_or_default();
+    let kind = if newer.is_some() {
+        WarningKind::RolledBack
+    } else if codes == ["only_copy"] {
         WarningKind::Short
     } else if codes.into_iter().filter(|code| *code != "only_copy").eq(["destination_unwritable"]) {
         WarningKind::Unwritable
@@ -317,7 +327,7 @@ fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<Res
 
 /// Returns the end of the old chain, if the Job succeeded and all nodes report the same one.
 fn agreed(run: Option<&Run>, responses: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
-    matches!(run, Some(Run::Succeeded(_))).then_some(())?;
+    let Some(Run::Succeeded(_)) = run else { return None };
     agreed_origin(responses, chain_id)
 }
 
@@ -359,7 +369,8 @@ fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait
     let mut args = Vec::new();
     args.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
     args.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
-    // An older image would ignore a variable, and lose records. It refuses this flag instead.
+    // The end is a flag, because an older image refuses an unknown flag. It would ignore an
+    // environment variable, and lose records.
     args.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
 
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {

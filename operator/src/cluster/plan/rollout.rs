@@ -38,27 +38,7 @@ pub(super) fn next_replacement(
     budget: &Budget<'_>,
     reason: &'static str,
 ) -> Result<Option<Step>, Denial> {
-    // A learner may be replaced at any time, but only a confirmed epoch shows which nodes are
-    // learners. A restarted operator that reaches too few nodes may know only an early epoch, with
-    // fewer validators. One of several owners may have no validator to ask. Its pods are then
-    // replaced one at a time, and only if the kubelet shows that they do not vote, or a person
-    // accepts the disruption.
-    let is_running = |pod: &Pod| pod.running && !pod.terminating;
-    let is_epoch_confirmed = view.confirms_epoch(false);
-    let may_remove_one = view.cluster.spec.owners().is_some()
-        && view.pods.len() >= view.cluster.replicas
-        && view.pods.values().all(is_running);
-    let is_removable =
-        |pod: &Pod| !pod.running || may_remove_one && (!pod.ready || budget.accepted);
-
-    let is_learner = |ordinal: &&usize| {
-        **ordinal < view.cluster.replicas && budget.participation.at(**ordinal).is_none()
-    };
-    let learners = outdated.iter().filter(is_learner).filter(|_| budget.bootstrapped);
-    let learner = learners
-        .filter_map(|ordinal| Some((*ordinal, view.pods.get(ordinal)?)))
-        .find(|(_, pod)| !pod.terminating && (is_epoch_confirmed || is_removable(pod)));
-    if let Some((ordinal, pod)) = learner {
+    if let Some((ordinal, pod)) = next_learner(view, outdated, budget) {
         return Ok(Some(Step::ReplacePod {
             ordinal,
             pod: pod.name.clone(),
@@ -69,6 +49,7 @@ pub(super) fn next_replacement(
         }));
     }
 
+    // A pod whose claim is being deleted is not replaced, because that would destroy its volume.
     let (losing_volume, ids): (Vec<&Member>, Vec<&Member>) = outdated
         .iter()
         .filter_map(|ordinal| budget.participation.at(*ordinal))
@@ -92,7 +73,7 @@ pub(super) fn next_replacement(
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: match allowance {
-            // The PodDisruptionBudget allows neither.
+            // The chain pauses in both cases, so the PodDisruptionBudget would refuse an eviction.
             Allowance::Pauses | Allowance::Accepted => Removal::Delete,
             Allowance::Free | Allowance::QuorumStays if pod.ready => Removal::Evict,
             Allowance::Free | Allowance::QuorumStays => Removal::Delete,
@@ -100,6 +81,42 @@ pub(super) fn next_replacement(
         reason,
         volume: None,
     }))
+}
+
+/// Returns an outdated pod that is no validator, and may therefore be replaced without the budget.
+///
+/// Only a confirmed epoch shows for certain which nodes are learners. A restarted operator that
+/// reaches too few nodes may know only an early epoch, with fewer validators.
+fn next_learner<'a>(
+    view: &'a ClusterView,
+    outdated: &[usize],
+    budget: &Budget<'_>,
+) -> Option<(usize, &'a Pod)> {
+    if !budget.bootstrapped {
+        return None;
+    }
+    let needs_stable_checkpoint = false;
+    let is_epoch_confirmed = view.confirms_epoch(needs_stable_checkpoint);
+
+    // One of several owners may have no validator that could confirm the epoch. Its pods are then
+    // replaced one at a time, which means only while all of them run.
+    let is_running = |pod: &Pod| pod.running && !pod.terminating;
+    let may_remove_one = view.cluster.spec.owners().is_some()
+        && view.pods.len() >= view.cluster.replicas
+        && view.pods.values().all(is_running);
+    // Without a confirmed epoch, the kubelet has to show that the pod does not vote, or a person
+    // has to accept the disruption.
+    let is_removable =
+        |pod: &Pod| !pod.running || (may_remove_one && (!pod.ready || budget.accepted));
+
+    let is_learner = |ordinal: &&usize| {
+        **ordinal < view.cluster.replicas && budget.participation.at(**ordinal).is_none()
+    };
+    outdated
+        .iter()
+        .filter(is_learner)
+        .filter_map(|ordinal| Some((*ordinal, view.pods.get(ordinal)?)))
+        .find(|(_, pod)| !pod.terminating && (is_epoch_confirmed || is_removable(pod)))
 }
 
 /// Returns the step that restarts the next pod whose full volume grows only on a restart.
@@ -113,6 +130,7 @@ pub(super) fn next_full(
     assessment: &Assessment,
 ) -> Option<Step> {
     let participation = budget.participation;
+    // `divided_at` is set if the validators report conflicting chain hashes.
     if participation.agreement.divided_at.is_some()
         || participation.ours().any(|member| budget.is_returning(member))
     {

@@ -22,8 +22,11 @@ const HOUR_MS: i64 = 60 * MINUTE_MS;
 fn is_due(rotation: &Rotation, pod: &str, since: &Time, now_ms: u64) -> bool {
     let milliseconds = |time: &Time| time.0.as_millisecond();
     let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
-    let requested = rotation.requested_at.as_ref().filter(|_| rotation.concerns(pod));
-    let requested = requested.map(milliseconds);
+    let requested = if rotation.concerns(pod) {
+        rotation.requested_at.as_ref().map(milliseconds)
+    } else {
+        None
+    };
 
     let scheduled = rotation.schedule.as_deref().and_then(|text| {
         if let Some(interval) = schedule::interval(text) {
@@ -47,7 +50,8 @@ pub(super) fn fault(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
     let names = &view.cluster.names;
     let rotation = &view.cluster.spec.keys.rotation;
 
-    // A pod may have left since its key was replaced. A chain with fewer ids never had it.
+    // A listed pod may have left since its key was replaced, which is no mistake. Each validator
+    // got an id, so an ordinal beyond the number of issued ids never was a validator.
     let issued_ids = usize::try_from(epoch.validators.next_id.0).unwrap_or(usize::MAX);
     let ordinal_limit = issued_ids.max(view.cluster.replicas);
     let is_pod = |name: &str| names.ordinal(name).is_some_and(|ordinal| ordinal < ordinal_limit);
@@ -102,7 +106,8 @@ pub(super) fn next(
         let Some(member) = budget.participation.member(*id).filter(|member| member.votes()) else {
             continue;
         };
-        // The next key is on the volume.
+        // The next key is stored on the volume, which the restart would destroy if its claim is
+        // being deleted.
         if member.ordinal.is_some_and(|ordinal| view.loses_volume(ordinal)) {
             denial = denial.or(Some(Denial::VolumeGoes(member.name.clone())));
             continue;
@@ -111,6 +116,7 @@ pub(super) fn next(
             Ok(Allowance::QuorumStays | Allowance::Pauses | Allowance::Accepted) => {
                 return Ok(Some(*id));
             }
+            // The budget finds that the member casts no vote, so it is skipped as above.
             Ok(Allowance::Free) => {}
             Err(reason) => denial = denial.or(Some(reason)),
         }

@@ -3,9 +3,10 @@
 //! here.
 //!
 //! Each owner runs its own operator and has one admin key. The owner who wants a change signs it
-//! and shares it as an `.order` file in the ceremony ConfigMap. The others return their signatures
-//! as files, which may take days. Then the first owner submits it to the chain. A reconfiguration
-//! is valid in only one epoch, the period that it ends.
+//! and shares it as an `.order` file in the ceremony ConfigMap, through which the owners exchange
+//! files. The others return their signatures as files, which may take days. Then the first owner
+//! submits it to the chain. A reconfiguration is valid in only one epoch, the period that it ends.
+//! A consent is a further signature, by a key that the change concerns, such as a joining owner's.
 //!
 //! Invariant: the admin key signs what this owner's spec asks for. It signs another owner's
 //! reconfiguration only after a person has written its id into the spec. A joining owner also
@@ -153,9 +154,8 @@ pub(super) fn next_step(
     let signatures = signed.admins.iter().chain(&view.ceremony.signatures);
     let admins = policy.valid(&message, signatures, &MlDsa87);
     let collected_consents = consents(view, epoch, &signed.reconfig);
-    let (true, Some(consents)) =
-        (admins.len() >= usize::from(policy.required), &collected_consents)
-    else {
+    let has_enough_admins = admins.len() >= usize::from(policy.required);
+    let (true, Some(consents)) = (has_enough_admins, &collected_consents) else {
         let missing_consents = match (&collected_consents, &signed.reconfig.change) {
             (Some(_), _) => "",
             (None, Change::Upgrade { .. }) => ", and those of all validators",
@@ -217,12 +217,17 @@ pub(super) fn learners(view: &ClusterView, epoch: &ProvenEpoch, now_ms: u64) -> 
     let others = view.ceremony.orders.iter().filter(|(file, _)| **file != own_file);
     let keys = others.filter_map(|(_, request)| {
         let reconfig = &request.reconfig;
-        let key = reconfig.change.new_key().filter(|_| reconfig.change.joins())?;
-        if view.is_key_used(key) || !(now_ms..=latest).contains(&reconfig.valid_until_ms) {
+        if !reconfig.change.joins() {
+            return None;
+        }
+        let key = reconfig.change.new_key()?;
+        let is_within_validity = (now_ms..=latest).contains(&reconfig.valid_until_ms);
+        if view.is_key_used(key) || !is_within_validity {
             return None;
         }
 
-        // The owner may know only earlier admins, among whom its key had another position, or none.
+        // The requesting owner may know only earlier admins, so the position that it gives for its
+        // signature may be wrong. Each signature is therefore tried with each current admin key.
         let message = reconfig.signing_message(epoch.chain);
         let has_signed = |admin: &PublicKey| {
             let mut signatures = request.admins.iter().take(MAX_ADMINS);
@@ -266,6 +271,7 @@ pub(super) fn handle_signature_request(
     };
     let policy = &epoch.validators.admins;
     let own_file = view.cluster.names.order();
+    // An owner who is only joining signs nothing but the consent to its own admission.
     if !policy.holds(key) {
         return (consent_to_join(view, epoch, key, now_ms), None);
     }
@@ -287,9 +293,10 @@ pub(super) fn handle_signature_request(
             Change::Upgrade { protocol } => Some(protocol),
             _ => None,
         };
-        let is_open = !signed.is_empty()
-            && (signed.len() < usize::from(policy.required) || upgrade.is_some());
-        if !is_open || signed.iter().any(|(position, _)| is_ours(*position)) {
+        let lacks_signatures = signed.len() < usize::from(policy.required);
+        let is_open = !signed.is_empty() && (lacks_signatures || upgrade.is_some());
+        let has_our_signature = signed.iter().any(|(position, _)| is_ours(*position));
+        if !is_open || has_our_signature {
             continue;
         }
 

@@ -4,7 +4,9 @@
 //! Its claim template is immutable, so a new class or new metadata needs a new StatefulSet, which
 //! adopts the pods. Inherited metadata is part of the pod template, because admission may require
 //! it, so a change outdates every pod's revision. So does a change of [`super::zone_spread`]. Pods
-//! that are otherwise up to date are stamped first; see [`BASE_TEMPLATE`].
+//! that are otherwise up to date are stamped first: they get the annotation [`BASE_TEMPLATE`],
+//! which marks them as up to date whatever their revision. It holds the hash of the base (or bare)
+//! template, the one without inherited metadata or a required spread.
 
 use super::{components::metadata::inherited, step::Step, volumes};
 use crate::{
@@ -54,7 +56,8 @@ pub(in crate::cluster) fn desired_object(
         set["metadata"]["annotations"][BASE_TEMPLATE] = json!(base);
     }
 
-    // While a validator leaves, only the live StatefulSet records that its pod has to stay.
+    // While a validator leaves, only the live StatefulSet records that its pod has to stay. So the
+    // claim template is kept for now, because a change would recreate the StatefulSet.
     if let Some(live) = live(view)
         && params.pod_count > view.cluster.replicas
         && claim_settings(live) != claim_settings(&set)
@@ -87,6 +90,8 @@ pub(in crate::cluster) fn instead_of_apply(
     if let Some(base) = desired.object["metadata"]["annotations"][BASE_TEMPLATE].as_str()
         && pod_settings(live) != pod_settings(&desired.object)
     {
+        // Pods are stamped only if nothing else in the template changes. A live StatefulSet without
+        // the annotation is compared with the bare one as a whole.
         let has_same_base = match set.annotation(BASE_TEMPLATE) {
             Some(old) => old == base,
             None => {
@@ -94,6 +99,7 @@ pub(in crate::cluster) fn instead_of_apply(
                     == desired_hash(&seal(Kind::StatefulSet, bare(view, params)).object)
             }
         };
+        // `ADMITTED` is the hash of the object as it was stored, so it reveals a manual edit.
         let is_unedited = set
             .annotation(ADMITTED)
             .is_none_or(|hash| hash == resources::admitted_hash(Kind::StatefulSet, live));

@@ -20,6 +20,8 @@ use cretoai_types::believed;
 pub(crate) const WARNING_DAYS: u64 = 14;
 /// The days of growth that one expansion makes room for. Providers limit how often a volume grows.
 const EXPANSION_DAYS: u64 = 2 * WARNING_DAYS;
+/// A volume with less free space than this is short of space, however slowly it fills.
+const MIN_FREE_PERCENT: u64 = 15;
 /// The default of the nodes' `storage.reserve_mb`, in bytes.
 const RESERVE: u64 = 256 << 20;
 /// A driver that grows a mounted file system also reports FileSystemResizePending, until the
@@ -49,20 +51,23 @@ pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     let short = view.storage.iter().filter(|(ordinal, report)| {
         let has_grown =
             view.volumes.get(ordinal).is_some_and(|volume| bytes(size_of(volume)) >= size);
-        // A report from before the last expansion accounts for at most two thirds of the size.
+        // A report from before the last expansion must not cause another one. It accounts for at
+        // most two thirds of the size, because an expansion adds at least half.
         let total =
             report.used_bytes.saturating_add(report.available_bytes).saturating_add(RESERVE);
+        let is_report_current = total > size / 4 * 3;
         let is_short = report.days_until_full.is_some_and(|days| days <= WARNING_DAYS)
-            || report.available_bytes < size / 100 * 15
+            || report.available_bytes < size / 100 * MIN_FREE_PERCENT
             || report.search_paused;
-        has_grown && total > size / 4 * 3 && is_short
+        has_grown && is_report_current && is_short
     });
 
-    // One faulty node must not run up the bill.
     let growths = short.map(|(_, report)| {
-        // Without a day on which it is full, retention ends the growth.
+        // If the node predicts no day on which it is full, retention ends its growth: it counts 0.
         report.days_until_full.and(report.growth_bytes_per_day).unwrap_or_default()
     });
+    // `believed` returns the highest growth that `w` nodes reach, or `None` if fewer are short of
+    // space. One faulty node thus cannot run up the bill.
     let next = match believed(growths, view.quorum().w.min(view.cluster.replicas)) {
         Some(growth) => {
             let step = growth.saturating_mul(EXPANSION_DAYS).max(size / 2);

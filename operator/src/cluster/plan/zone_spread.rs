@@ -19,8 +19,9 @@ use crate::cluster::view::{ClusterView, StatefulSet};
 /// Returns true if the spread is to be required, and false if it is only to be preferred.
 pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
     let is_required_now = view.stateful_set().is_none_or(StatefulSet::requires_zone_spread);
-    // The requirement returns only once every such pod has a host. Otherwise it would return as
-    // soon as the pending pod is deleted, and would apply to its replacement.
+    // A pod is stranded if its volume binds it to a zone where it cannot be scheduled. The
+    // requirement returns only once every pod with a volume has a host. Otherwise it would return
+    // as soon as the pending pod is deleted, and would apply to its replacement.
     let is_stranded = |ordinal: usize| match view.pods.get(&ordinal) {
         Some(pod) if is_required_now => pod.is_unschedulable,
         Some(pod) => pod.host.is_none(),

@@ -41,6 +41,8 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
     };
+    // The note for the status says why expiry is withheld, or that an old pod still expires
+    // records although the new template does not.
     let still_enabled = || pods.iter().find_map(expiry::still_enabled);
     let (mut variables, note) = match expiry {
         Ok(variables) if variables.is_empty() => (variables, still_enabled()),
@@ -52,7 +54,11 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
 
     let mut spec = spec.clone();
     let known_destinations = &snapshot.due.destinations;
-    spec.anchoring.take_if(|_| destinations::has_later_source(known_destinations, backup));
+    // Anchoring signs chain hashes into a log for outside witnesses. Another destination may have a
+    // longer log, which signing now would fork.
+    if destinations::has_later_source(known_destinations, backup) {
+        spec.anchoring = None;
+    }
     let source = destinations::source(known_destinations, backup);
     let objects = deployments::archiver(&builder, &spec, (fingerprint, inputs), &variables, source);
     objects.into_iter().try_for_each(|object| planner.converge(Component::Archiver, object))

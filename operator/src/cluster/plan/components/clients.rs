@@ -68,7 +68,10 @@ pub(crate) fn advance(
         return next;
     }
 
-    if before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap) {
+    // `retiring` has the hashes of earlier tokens that still work. Their overlap starts at
+    // `published_at`, which is absent until the new token is in the client's Secret.
+    let is_within_overlap = before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap);
+    if is_within_overlap {
         next.retiring = before.retiring.clone();
         next.published_at = before.published_at;
     }
@@ -208,6 +211,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let live = secrets.get_owned(&name)?;
     let before = stored_list(secrets, cluster)?;
 
+    // While a gateway lacks a rule that a grant depends on, the client is `narrowed` to the grants
+    // that are permitted without it.
     let missing = MissingRules::new(api, &gateways.protections);
     let mut waiting = Vec::new();
     let clients = declared.into_iter().flatten().map(|spec| {
@@ -226,7 +231,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         ..ClientList::default()
     };
 
-    // Only a failure to read may delay a revocation; others are reported after it is written.
+    // Only a failure to read returns early. Other errors collect in `result`, which is returned
+    // after the list is written, so that they delay no revocation.
     let mut sources = Vec::new();
     let mut hashes = Vec::new();
     let mut result = Ok(());
@@ -250,7 +256,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         result = result.and(collected.problem.map_or(Ok(()), Err));
     }
 
-    // A gateway that cannot load the file never starts, so it could not report what it supports.
+    // A gateway that cannot load `expires_at` never starts, so it could not report that it lacks
+    // support. While no gateway reports, a stored file without that field is therefore kept.
     let unexpired = without_expiry(&list.clients, now);
     let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
     let loadable = if gateways.lacks_expiry() || is_unchanged { &unexpired } else { &list.clients };
@@ -259,7 +266,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
-            // Most shippers drop a batch that gets 403, so they had better wait for their Secret.
+            // A client that is narrowed to no topic gets no Secret yet. Most log shippers drop a
+            // batch that gets 403, so they had better wait for their token.
             let usable = list
                 .clients
                 .iter_mut()
@@ -270,6 +278,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         hashes.push(hash);
     }
 
+    // The Secrets of clients that have left the spec are deleted.
     for Issued { spec, .. } in &before.clients {
         if list.clients.iter().all(|kept| kept.spec.name != spec.name) {
             let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);

@@ -81,8 +81,9 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
     }
 
     let mut ring: Vec<Hash> = parse(&text(secrets.get_or_copy(&name)?, OLD_KEYS)).collect();
-    if let Some(generated) =
-        cluster.generated_key.as_ref().filter(|_| !cluster.awaits_destination())
+    // No key is generated while the destination may hold a ledger to restore.
+    if let Some(generated) = &cluster.generated_key
+        && !cluster.awaits_destination()
     {
         generate(secrets, cluster, generated, &ring)?;
     }

@@ -103,6 +103,7 @@ fn evaluate(
     );
 
     // An upgrade must not degrade a cluster that has long been running beside another ledger.
+    // `bootstrap_version` is absent if the genesis is too old to record it.
     let is_new = status.bootstrap_version.is_some();
     let reason = if is_new || !status.bootstrapped { "LedgerFound" } else { "OlderLedger" };
     ("True", reason, message)
@@ -137,8 +138,12 @@ pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
         return Phase::NotNeeded;
     };
 
-    let last = cluster.condition(EARLIER_LEDGER).filter(|_| !cluster.is_standby());
-    if last.is_some_and(|last| last.message == clear(backup).2) {
+    // The message names the inputs of the search, so an equal one means that this very destination
+    // was found clear. A standby keeps searching, to follow the replicated bucket.
+    let (_, _, clear_message) = clear(backup);
+    let was_clear =
+        cluster.condition(EARLIER_LEDGER).is_some_and(|last| last.message == clear_message);
+    if was_clear && !cluster.is_standby() {
         return Phase::Done;
     }
     match crate::version::of_nodes(chain) {
@@ -209,13 +214,15 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     };
 
     // Deleting a finished Job makes a later reconcile search again.
-    let interval = match (chain.bootstrapped, finding.1 == FAILED) {
+    let has_failed = finding.1 == FAILED;
+    let is_clear = finding.0 == "False";
+    let interval = match (chain.bootstrapped, has_failed) {
         (false, true) => SignedDuration::from_secs(30),
         (false, false) | (true, true) => SignedDuration::from_mins(5),
         (true, false) => SignedDuration::from_hours(1),
     };
     let is_stale = live.finished_at.is_some_and(|at| snapshot.now.duration_since(at) > interval);
-    if is_stale || finding.0 == "False" {
+    if is_stale || is_clear {
         planner.write(Component::LedgerSearch, delete(&live.job));
     } else if let Some(patch) = live.stop_sidecars() {
         planner.write(Component::Cleanup, Write::Patch(Key { kind: Kind::Job, name }, patch));

@@ -40,7 +40,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         if has_foreign_rbac && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
             desired.object = None;
         }
-        if let Some(cron_job) = desired.object.as_ref().filter(|_| kind == Kind::CronJob) {
+        if kind == Kind::CronJob
+            && let Some(cron_job) = &desired.object
+        {
             unblock(planner, &cron_job["spec"]);
         }
         match planner.converge(Component::Schedule, desired) {

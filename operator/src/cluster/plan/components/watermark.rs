@@ -40,7 +40,8 @@ fn select(
     let is_readable = status.destination.as_ref()?.encryption_secret.is_none()
         || status.key_id.as_ref().is_some_and(|id| keys.contains(id));
 
-    // Nodes need not wait for a backup of expired records.
+    // If the backup starts right after the expired records, the watermark starts at sequence 1,
+    // because the nodes need not wait for a backup of expired records.
     let first = status.first_sequence?;
     let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
     let age = now.duration_since(status.verified_at.as_ref()?.0).try_into().unwrap_or_default();
