@@ -30,6 +30,9 @@ const EXPIRY: Duration = Duration::from_secs(600);
 /// The interval at which inherited metadata that somebody has removed is restored.
 const METADATA_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The interval of a check that runs once, and again only after an edit or if it is urgent.
+const NEVER: Duration = Duration::MAX;
+
 /// The last checks of all clusters, by UID.
 #[derive(Debug, Default)]
 pub(crate) struct Checks(Mutex<HashMap<String, LastChecks>>);
@@ -67,7 +70,8 @@ impl LastChecks {
         timing: &Timing,
     ) -> DueChecks {
         let spec = &cluster.spec;
-        let CheckResults { health, failed, lag, .. } = &self.results;
+        let polls_backups = self.polls_backups(cluster);
+        let lag = &self.results.lag;
         let is_edited =
             self.generation != cluster.generation || self.key_was_pending != cluster.key_is_pending;
         self.generation = cluster.generation;
@@ -82,40 +86,37 @@ impl LastChecks {
             is_due
         };
 
+        // The credentials are checked in every reconcile until the gateways confirm them.
         let is_urgent = awaits_credentials(chain)
             || self.credentials_inputs != credentials::inputs(cluster, chain);
         let credentials =
             start_if_due(&mut self.credentials_at, timing.check_credentials, is_urgent);
 
+        // The archiver uploads each new record to a bucket. `lag` is the result of its last check.
         let archive_status =
             lag.as_ref().map(|lag| &lag.status).or(cluster.status.archive.as_ref());
         let archive = if cluster.continuous().is_some() {
             let is_steady = lag.as_ref().is_some_and(|lag| lag.is_healthy()) && !spec.hibernate;
             let interval =
                 if is_steady { timing.poll_healthy_archiver } else { timing.poll_archiver };
-            start_if_due(&mut self.archive_at, interval, lag.is_none())
+            let is_first_check = lag.is_none();
+            start_if_due(&mut self.archive_at, interval, is_first_check)
         } else {
+            // Archiving is off. The status names its bucket (`place`) until the archiver is gone,
+            // so a name means that the removal has yet to succeed.
             !spec.paused && archive_status.is_some_and(|archive| !archive.place.is_empty())
         };
 
-        let inherits = !spec.inherited_metadata.is_empty();
-        // If none of these applies, nothing changes without an edit of the spec.
-        let is_polled = spec.backup.is_some()
-            || spec.bootstrap.is_some()
-            || health.as_ref().is_some_and(|health| health.last.is_some())
-            || *failed
-            || self.results.metadata_error.is_some()
-            || inherits
-            || cluster.limits_records()
-            || admin_record::is_enabled(cluster)
-            || !self.recorded.is_empty();
-        let interval = if is_polled { timing.check_backups } else { Duration::MAX };
+        let interval = if polls_backups { timing.check_backups } else { NEVER };
+        // A new chain's first backup does not wait for the interval.
         let is_first = is_first_backup_due(cluster);
-        let is_urgent = std::mem::replace(&mut self.was_first_backup_due, is_first) != is_first;
+        let is_urgent = self.was_first_backup_due != is_first;
+        self.was_first_backup_due = is_first;
         self.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
         let backups = start_if_due(&mut self.backups_at, interval, is_urgent);
 
-        let interval = if inherits { METADATA_INTERVAL } else { Duration::MAX };
+        // Inherited labels and annotations are checked only together with the backups.
+        let interval = if spec.inherited_metadata.is_empty() { NEVER } else { METADATA_INTERVAL };
         let has_failed = self.results.metadata_error.is_some();
         let metadata =
             backups && !spec.paused && start_if_due(&mut self.metadata_at, interval, has_failed);
@@ -131,6 +132,29 @@ impl LastChecks {
                 .unwrap_or_default(),
             recorded: self.recorded.clone(),
         }
+    }
+
+    /// Returns true if the check of the backups has to be repeated at an interval. Otherwise
+    /// nothing that it covers changes without an edit of the spec.
+    ///
+    /// That check also covers inherited metadata, the pruning of old records, and the log of
+    /// changed settings in the topic `creto.admin`.
+    fn polls_backups(&self, cluster: &Cluster) -> bool {
+        let spec = &cluster.spec;
+        let CheckResults { health, failed, metadata_error, .. } = &self.results;
+
+        let uses_backups = spec.backup.is_some()
+            || spec.bootstrap.is_some()
+            || health.as_ref().is_some_and(|health| health.last.is_some());
+        let needs_retry = *failed || metadata_error.is_some();
+        let inherits_metadata = !spec.inherited_metadata.is_empty();
+        let logs_settings = admin_record::is_enabled(cluster) || !self.recorded.is_empty();
+
+        uses_backups
+            || needs_retry
+            || inherits_metadata
+            || cluster.limits_records()
+            || logs_settings
     }
 }
 

@@ -54,6 +54,8 @@ pub(crate) async fn reconcile(
     checks.of(&cluster.uid, |last| {
         derive(cluster, &snapshot, &outcome, &mut last.results, status);
         last.credentials_inputs = credentials::inputs(cluster, status);
+        // Changes of settings are logged in the ledger's topic `creto.admin`. The settings count as
+        // logged only if that write has succeeded.
         if outcome.error(Component::AdminRecord).is_none()
             && let Some(recorded) = &assessment.recorded
         {

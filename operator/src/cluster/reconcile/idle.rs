@@ -101,7 +101,9 @@ impl PolledNodes {
     pub(super) async fn are_unchanged(&self) -> bool {
         let polls = self.addresses.iter().map(|address| async {
             let (key, status) = self.nodes.identify(*address).await.ok()?;
-            (key.fingerprint().to_string() == status.key_fingerprint).then_some(status)
+            // A status counts only if it names the key that the node has proven to hold.
+            let has_claimed_key = key.fingerprint().to_string() == status.key_fingerprint;
+            if has_claimed_key { Some(status) } else { None }
         });
         let statuses: Option<Vec<NodeStatus>> = join_all(polls).await.into_iter().collect();
         statuses.and_then(digest) == Some(self.digest)

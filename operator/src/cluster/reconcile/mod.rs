@@ -283,12 +283,63 @@ async fn reconcile_cluster(
     });
 
     let mut outcome = reconcile_chain(context, cluster_ref, cluster).await;
+    // A chain is discarded once a restore that replaces it has left nothing of it.
     if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
         return forget_chain(context, cluster_ref, &previous).await;
     }
 
     let now = context.clock.now();
-    let (mut status, mut done) = match &outcome {
+    let (mut status, mut done) = chain_status(context, cluster_ref, &outcome, &previous, now);
+
+    // The components add their conditions, and `escalate` repeats problems in Ready and Degraded.
+    let notices = match &outcome {
+        Ok(round) => {
+            let notices = components::reconcile(context, &round.cluster, &mut status, now).await;
+            status::escalate(&mut status, &round.cluster.status, now);
+            notices
+        }
+        Err(_) => Vec::new(),
+    };
+
+    if outcome.as_ref().is_ok_and(|round| has_just_saved_key(&round.cluster, &status)) {
+        // The next reconcile resolves the spec with that key, and admits the writers.
+        done.action = Action::requeue(Duration::ZERO);
+    }
+
+    let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
+    let published = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
+    let changes = status::transitions(&cluster_ref.uid, &published, &status, assessment);
+    for notice in notices.into_iter().chain(changes) {
+        publish(context, cluster_ref, notice).await;
+    }
+    let is_status_unchanged = write_status(context, cluster_ref, &previous, &status).await?;
+
+    // `polled_nodes` is present only if the chain had nothing to do. Later reconciles may then be
+    // skipped, unless the status gives them work.
+    let polled_nodes = outcome.as_mut().ok().and_then(|round| round.polled_nodes.take());
+    let idle = match polled_nodes {
+        Some(polled_nodes) if is_status_unchanged && allows_idling(&status) => {
+            let version = resource.metadata.resource_version.clone();
+            Some(Arc::new(IdlePeriod::begin(polled_nodes, version, change_count)))
+        }
+        _ => None,
+    };
+    context.states.of(&cluster_ref.uid, |state| state.idle = idle);
+
+    outcome.map(|_| done).map_err(ReconcileError::from)
+}
+
+/// Returns the chain's part of the new status, and when to requeue.
+///
+/// After a failed read from the API server, that is the `previous` status with the error added.
+fn chain_status(
+    context: &Context,
+    cluster_ref: &ClusterRef,
+    outcome: &Result<Round, kube::Error>,
+    previous: &CretoClusterStatus,
+    now: Timestamp,
+) -> (CretoClusterStatus, Reconciled) {
+    match outcome {
         Ok(round) => {
             let status =
                 status::derive(&round.cluster, &round.plan.assessment, &round.applied, now);
@@ -313,49 +364,25 @@ async fn reconcile_cluster(
             };
             (status, done)
         }
-    };
-
-    let notices = match &outcome {
-        Ok(round) => {
-            let notices = components::reconcile(context, &round.cluster, &mut status, now).await;
-            status::escalate(&mut status, &round.cluster.status, now);
-            notices
-        }
-        Err(_) => Vec::new(),
-    };
-
-    let has_saved_key = outcome.as_ref().is_ok_and(|round| {
-        let backups = status.safeguards.as_ref().and_then(|safeguards| safeguards.backups);
-        round.cluster.key_is_pending && backups == Some(BackupEncryption::Encrypted)
-    });
-    if has_saved_key {
-        // The next reconcile resolves the spec with that key, and admits the writers.
-        done.action = Action::requeue(Duration::ZERO);
     }
+}
 
-    let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
-    let published = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
-    let changes = status::transitions(&cluster_ref.uid, &published, &status, assessment);
-    for notice in notices.into_iter().chain(changes) {
-        publish(context, cluster_ref, notice).await;
-    }
-    let is_status_unchanged = write_status(context, cluster_ref, &previous, &status).await?;
+/// Returns true if this reconcile has found that a person has saved the generated backup key.
+///
+/// Such a key is pending, and not used, until it is saved. `cluster` was resolved while the key was
+/// pending, and the new `status` already enables encryption with it.
+fn has_just_saved_key(cluster: &Cluster, status: &CretoClusterStatus) -> bool {
+    let backups = status.safeguards.as_ref().and_then(|safeguards| safeguards.backups);
+    cluster.key_is_pending && backups == Some(BackupEncryption::Encrypted)
+}
 
-    let polled_nodes = outcome.as_mut().ok().and_then(|round| round.polled_nodes.take());
-    let idle = polled_nodes
-        .filter(|_| {
-            is_status_unchanged
-                && status::is_healthy_and_settled(&status)
-                && !status::awaits_credentials(&status)
-                && !status::components::is_searching(&status)
-        })
-        .map(|polled_nodes| {
-            let version = resource.metadata.resource_version.clone();
-            Arc::new(IdlePeriod::begin(polled_nodes, version, change_count))
-        });
-    context.states.of(&cluster_ref.uid, |state| state.idle = idle);
-
-    outcome.map(|_| done).map_err(ReconcileError::from)
+/// Returns true if `status` shows nothing for later reconciles to follow up, so that they may be
+/// skipped. Skipped ones would not see the gateways confirm credentials, or the search of the
+/// bucket for an earlier ledger end.
+fn allows_idling(status: &CretoClusterStatus) -> bool {
+    status::is_healthy_and_settled(status)
+        && !status::awaits_credentials(status)
+        && !status::components::is_searching(status)
 }
 
 /// Clears the status and the in-memory state of a chain that a restore is about to replace.
@@ -425,7 +452,8 @@ struct Round {
     cluster: Cluster,
     plan: Plan,
     applied: ApplyResult,
-    /// The nodes and their statuses, if there was nothing to do at all.
+    /// The nodes and their statuses. They are absent unless there was nothing to do at all, so
+    /// their presence is also the chain's permission to begin an idle period.
     polled_nodes: Option<PolledNodes>,
 }
 
@@ -434,17 +462,23 @@ impl Round {
     /// participate.
     fn requeue_action(&self, timing: &Timing) -> Action {
         let Plan { assessment, steps } = &self.plan;
-        let is_changing = !self.applied.errors.is_empty()
-            || !steps.is_empty()
-            || (assessment.stage != Stage::Bootstrapped && !assessment.is_standby_ready);
+        // A ready standby has no chain on purpose: it waits for a restore.
+        let is_bootstrap_unfinished =
+            assessment.stage != Stage::Bootstrapped && !assessment.is_standby_ready;
+        let is_changing =
+            !self.applied.errors.is_empty() || !steps.is_empty() || is_bootstrap_unfinished;
+        // `hibernation` counts the pods that have yet to stop.
+        let is_hibernated = assessment.hibernation == Some(0);
+        let participation = &assessment.participation;
 
         match &assessment.stage {
+            // The operator refuses to act until a person decides, so haste would not help.
             Stage::Refused(_) => Action::requeue(timing.reconcile),
-            _ if !is_changing && assessment.hibernation == Some(0) => Action::requeue(SLOW_REQUEUE),
-            _ if !is_changing && assessment.is_standby_ready => Action::requeue(timing.reconcile),
-            _ if is_changing
-                || assessment.participation.participating() < assessment.participation.quorum.n =>
-            {
+            _ if is_changing => Action::requeue(timing.reconcile_changing),
+            // In these two states no validator is meant to participate.
+            _ if is_hibernated => Action::requeue(SLOW_REQUEUE),
+            _ if assessment.is_standby_ready => Action::requeue(timing.reconcile),
+            _ if participation.participating() < participation.quorum.n => {
                 Action::requeue(timing.reconcile_changing)
             }
             _ => Action::requeue(timing.reconcile),
@@ -465,11 +499,14 @@ async fn reconcile_chain(
     loop {
         round += 1;
         context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut cluster.status));
+        // An epoch is the period in which one set of validators runs the chain.
         let known_epoch = context.states.epoch(&cluster_ref.uid);
         let connector = context.connector.as_ref();
         let clock = &context.clock;
         let mut observation =
             observe(&context.client, connector, clock, cluster, &known_epoch).await?;
+
+        // The plan also needs two facts that only the operator's memory has.
         observation.view.reconfiguration_failed = context
             .states
             .of(&cluster_ref.uid, |state| state.reconfiguration_failed(Instant::now()));
@@ -479,8 +516,12 @@ async fn reconcile_chain(
         let plan = plan_round(context, &observation, earlier.take()).await;
         let applied = apply_steps(context, cluster_ref, &observation, &plan).await?;
 
+        // Some steps, such as replacing a pod, call for no further round. A reconfiguration forbids
+        // one, whatever else the plan has.
         let enables_more_steps = plan.steps.iter().any(|step| !step.ends_reconcile())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
+        // A later round means that an earlier one had steps. `unavailable` lists optional objects,
+        // such as those for monitoring, that the spec asks for and that do not work yet.
         let is_idle = round == 1 && plan.steps.is_empty() && plan.assessment.unavailable.is_empty();
         let polled_nodes = if is_idle { PolledNodes::of(&observation) } else { None };
         cluster = observation.view.cluster;
@@ -513,6 +554,7 @@ async fn plan_round(
     let plan = match restore::pending(&observation.view.cluster, &plan) {
         Some(recovery) => {
             let restored = reconcile_restore(context, observation, recovery, now).await;
+            // Holds back the genesis unless the restore is complete.
             restore::gate_genesis(plan, restored)
         }
         None => plan,
@@ -557,13 +599,15 @@ async fn reload(
 /// Validates `resource`. The outer error is a failed request, and the inner one an invalid spec.
 ///
 /// A new CretoCluster may adopt the chain that a deleted one has left behind. It is then bound by
-/// the safeguards of that chain.
+/// the safeguards of that chain, which are protections such as backup encryption.
 async fn validate(
     client: &Client,
     resource: &CretoCluster,
 ) -> Result<Result<Cluster, SpecError>, kube::Error> {
     let status = resource.status.as_ref();
-    if status.is_some_and(|status| status.bootstrapped || status.safeguards.is_some()) {
+    let has_own_chain_or_safeguards =
+        status.is_some_and(|status| status.bootstrapped || status.safeguards.is_some());
+    if has_own_chain_or_safeguards {
         return Ok(Cluster::new(resource));
     }
 
@@ -587,11 +631,24 @@ const fn is_irreversible(step: &Step) -> bool {
             | Step::KeepGenesis(_)
             | Step::RequestSignatures(_)
             | Step::SignReconfiguration(_)
+            // With `goes`, the object will be deleted together with the CretoCluster.
             | Step::SetRetention { goes: true, .. }
             | Step::ExpandVolume { .. }
             | Step::ReplacePod { .. }
             | Step::Reconfigure(_)
     )
+}
+
+/// Reads the CretoCluster again. Returns true if it is gone or invalid, or asks for something else
+/// than `planned_for`, the version from which the steps were planned.
+async fn has_spec_changed(
+    context: &Context,
+    cluster_ref: &ClusterRef,
+    planned_for: &Cluster,
+) -> Result<bool, kube::Error> {
+    let newest = reload(context, cluster_ref).await?;
+    let desired = |cluster: &Cluster| (cluster.generation, cluster.protocol);
+    Ok(newest.is_none_or(|newest| desired(&newest) != desired(planned_for)))
 }
 
 /// Applies the steps of a plan in order.
@@ -618,6 +675,7 @@ async fn apply_steps(
             continue;
         }
 
+        // A step whose backoff lasts is not tried, and counts as failed with its last error.
         let subject = step.subject();
         let backoff_error = context
             .states
@@ -629,13 +687,11 @@ async fn apply_steps(
         }
 
         has_reconfigured |= matches!(step, Step::Reconfigure(_));
-        if is_irreversible(step) {
-            let newest = reload(context, cluster_ref).await?;
-            let desired = |cluster: &Cluster| (cluster.generation, cluster.protocol);
-            if newest.is_none_or(|newest| desired(&newest) != desired(&observation.view.cluster)) {
-                info!(cluster, namespace, %step, "the CretoCluster changed; observing again");
-                break;
-            }
+        if is_irreversible(step)
+            && has_spec_changed(context, cluster_ref, &observation.view.cluster).await?
+        {
+            info!(cluster, namespace, %step, "the CretoCluster changed; observing again");
+            break;
         }
 
         let result = apply::apply(&context.client, observation, step).await;
@@ -654,14 +710,10 @@ async fn apply_steps(
                 context.states.of(&cluster_ref.uid, |state| state.record_success(&subject));
                 // The Event is published at once, because the rest of the reconcile may fail.
                 if let Some(notice) = notice {
-                    if notice.reason == Reason::OperatorConflict.as_str() {
-                        context
-                            .states
-                            .of(&cluster_ref.uid, |state| state.record_conflict(&notice.note));
-                    }
-                    publish(context, cluster_ref, notice).await;
+                    publish_step_notice(context, cluster_ref, notice).await;
                 }
             }
+            // The PodDisruptionBudget forbids an eviction for now. That is a wait, not a failure.
             Err(error @ StepError::Fenced { .. }) => {
                 info!(cluster, namespace, %step, %error, "waits");
                 eviction_waits = Some(error.to_string());
@@ -680,6 +732,7 @@ async fn apply_steps(
         }
     }
 
+    // `retries` tells the status that no step has failed for long, so that a retry may succeed.
     let (retries, operator_conflict) = context.states.of(&cluster_ref.uid, |state| {
         let now = Instant::now();
         let is_stuck =
@@ -687,6 +740,15 @@ async fn apply_steps(
         (!is_stuck, state.conflict())
     });
     Ok(ApplyResult { errors, retries, eviction_waits, operator_conflict })
+}
+
+/// Publishes the Event of a step. If the step has reverted another operator's write, that is also
+/// remembered, so that the status can report a conflict that repeats.
+async fn publish_step_notice(context: &Context, cluster_ref: &ClusterRef, notice: Notice) {
+    if notice.reason == Reason::OperatorConflict.as_str() {
+        context.states.of(&cluster_ref.uid, |state| state.record_conflict(&notice.note));
+    }
+    publish(context, cluster_ref, notice).await;
 }
 
 /// Publishes an Event for the CretoCluster. A failure is only logged.
@@ -732,10 +794,12 @@ async fn write_status(
     if is_unchanged {
         return Ok(true);
     }
+    // Only values that move all the time differ, and the last write is recent.
     if !is_stale && status::without_noise(before) == status::without_noise(after) {
         return Ok(false);
     }
 
+    // Outdated CRDs reject every write, so only the first of a series of failures gets an Event.
     let is_first_attempt = context.states.of(&cluster_ref.uid, ClusterState::begin_status_write);
     match apply_status::<CretoCluster>(&context.client, &cluster_ref.metadata(), after).await {
         Ok(_) => {

@@ -127,7 +127,7 @@ impl ClusterState {
     }
 
     /// Records that another operator's write was reverted. One such write follows each move of the
-    /// operator to another namespace.
+    /// operator to another namespace, so only a repeat counts as a conflict and keeps its `note`.
     pub(super) fn record_conflict(&mut self, note: &str) {
         let is_repeat =
             self.conflict.as_ref().is_some_and(|(at, _)| at.elapsed() < CONFLICT_WINDOW);
@@ -136,7 +136,8 @@ impl ClusterState {
 
     /// Describes a conflict with another operator, while it lasts.
     pub(super) fn conflict(&self) -> Option<String> {
-        self.conflict.clone().filter(|(at, _)| at.elapsed() < CONFLICT_WINDOW)?.1
+        let (reverted_at, note) = self.conflict.as_ref()?;
+        if reverted_at.elapsed() < CONFLICT_WINDOW { note.clone() } else { None }
     }
 
     /// Records the generation of the spec. A new one clears all backoffs, so it is tried at once.
@@ -184,11 +185,13 @@ impl ClusterState {
             before.is_none_or(|failure| failure.error.to_string() != error.to_string());
 
         // A new error resets the backoff, except for a reconfiguration: a node that rejects one
-        // names its newest sequence, which differs each time. If every reconcile submitted it
-        // again, none would replace a pod.
-        let repeated = before.filter(|_| !is_new_error || is_reconfiguration_error(&error));
-        let backoff =
-            repeated.map_or(MIN_BACKOFF, |failure| (failure.backoff * 2).min(MAX_BACKOFF));
+        // names its newest sequence, which differs each time. No pod is replaced after a
+        // reconfiguration in the same reconcile, so a retry in every one would block all rollouts.
+        let is_repeat = !is_new_error || is_reconfiguration_error(&error);
+        let backoff = match before {
+            Some(failure) if is_repeat => (failure.backoff * 2).min(MAX_BACKOFF),
+            _ => MIN_BACKOFF,
+        };
 
         let since = before.map_or(now, |failure| failure.since);
         let failure = Failure { error, since, backoff, retry_at: now + backoff };
@@ -215,7 +218,10 @@ impl ClusterState {
     /// Returns the newest status whose changes were published as Events. That is `written`, unless
     /// the last write failed.
     pub(super) fn last_published(&self, written: &CretoClusterStatus) -> CretoClusterStatus {
-        self.derived.as_ref().filter(|_| self.unwritten).unwrap_or(written).clone()
+        match &self.derived {
+            Some(derived) if self.unwritten => derived.clone(),
+            _ => written.clone(),
+        }
     }
 
     /// Returns true if this process has not written the status within `interval`.
@@ -226,7 +232,9 @@ impl ClusterState {
     /// Records the newest status. `as_written` says that the stored status already matches it.
     pub(super) fn record_derived(&mut self, status: &CretoClusterStatus, as_written: bool) {
         self.derived = Some(status.clone());
-        self.unwritten &= !as_written;
+        if as_written {
+            self.unwritten = false;
+        }
     }
 
     /// Records that all members have responded with an unchanged status.
@@ -258,8 +266,9 @@ impl ClusterState {
 
 /// Returns true if `error` means that a reconfiguration failed, so that none is in flight.
 ///
-/// On a chain with several owners, one that they have signed may still take effect. Owners replace
-/// pods during each other's reconfigurations anyway.
+/// If several organizations (owners) share the chain, a reconfiguration that they have signed may
+/// still take effect. That is accepted, because owners replace pods during each other's
+/// reconfigurations anyway.
 const fn is_reconfiguration_error(error: &StepError) -> bool {
     matches!(
         error,

@@ -45,7 +45,10 @@ pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
     let is_current = assessment.terminal_error().is_none()
         && !assessment.stateful_set_pending
         && assessment.hibernation.is_none();
-    assessment.pods_refused.as_ref().filter(|_| is_current)?.rejection()
+    if !is_current {
+        return None;
+    }
+    assessment.pods_refused.as_ref()?.rejection()
 }
 
 /// Returns the first rejection that concerns the validators or the gateway.
@@ -77,9 +80,11 @@ impl Rejections {
             failures.find_map(|error| Failure::of_error(error).rejection())
         };
 
+        // A Job searches the bucket for an earlier ledger of this cluster.
         self.search = rejection_of(&[Component::LedgerSearch]).or_else(|| {
             let job = snapshot.search.as_ref()?.as_ref().ok()?.as_ref()?;
-            job.blocker.as_ref().filter(|_| job.run == Run::Active)?.rejection()
+            // What kept the Job's pod from starting matters only until the Job has ended.
+            if job.run == Run::Active { job.blocker.as_ref()?.rejection() } else { None }
         });
 
         if snapshot.due.credentials {

@@ -91,17 +91,39 @@ pub(crate) fn derive(
         safeguards::note_key(cluster, outcome, status);
     }
 
+    update_archiving(cluster, snapshot, outcome, last, status);
+    update_backups(cluster, snapshot, outcome, last, status);
+
+    if due.metadata {
+        last.metadata_error = outcome.error(Component::Metadata);
+    }
+
+    // A request that the API server rejects for good stalls the cluster. A rejection that the
+    // chain's part has put in the condition Admitted takes precedence there.
+    last.rejections.update(cluster, snapshot, outcome);
+    if let Some(rejection) = last.rejections.first() {
+        super::escalation::stall(cluster, status, &rejection.message, now);
+        if find(&status.conditions, condition::ADMITTED).is_none() {
+            admission::report(status, &cluster.status.conditions, Some(rejection.clone()), now);
+        }
+    }
+}
+
+/// Updates `status.archive` and the archiver's conditions, from a new check or from the last one.
+fn update_archiving(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    outcome: &Outcome<'_>,
+    last: &mut CheckResults,
+    status: &mut CretoClusterStatus,
+) {
+    let due = &snapshot.due;
+    let now = snapshot.now;
+
+    // With continuous archiving off, `assess` clears the last result.
     if due.archive || cluster.continuous().is_none() {
         last.lag = archive::assess(cluster, snapshot, outcome, last.lag.as_ref());
-        // Only pods with these inputs count, and an archiver stores the list before any record.
-        let inputs = &outcome.assessment.archiver_inputs;
-        // The inputs are unknown after a failed read of a Secret, which confirms nothing.
-        if inputs.is_some() {
-            if last.lag.as_ref().is_some_and(|lag| lag.is_reported) {
-                last.archiver_inputs.clone_from(inputs);
-            }
-            last.has_current_archiver = last.archiver_inputs == *inputs;
-        }
+        confirm_current_archiver(outcome, last);
     }
 
     let findings = last.lag.as_ref().map(Lag::findings).unwrap_or_default();
@@ -116,9 +138,40 @@ pub(crate) fn derive(
     } else if due.archive
         && outcome.error(Component::Archiver).or(outcome.error(Component::History)).is_none()
     {
-        // The destination stays in the status until the archiver is gone, so that a failure is retried.
+        // Archiving is off, and its pods were removed without an error. Only now does the bucket's
+        // name leave the status, because that name makes the next reconcile retry the removal.
         status.archive = status.archive.take().and_then(destinations::remembered);
     }
+}
+
+/// Records whether an archiver that has read the current Secrets has reported a sequence. That
+/// proves that the bucket has the current list of clients, because an archiver stores the list
+/// before any record.
+///
+/// It assumes that `last.lag` is from this reconcile, and so counts only pods with those Secrets.
+fn confirm_current_archiver(outcome: &Outcome<'_>, last: &mut CheckResults) {
+    // The digest of the Secrets is unknown after a failed read, which confirms nothing.
+    let inputs = &outcome.assessment.archiver_inputs;
+    if inputs.is_none() {
+        return;
+    }
+
+    if last.lag.as_ref().is_some_and(|lag| lag.is_reported) {
+        last.archiver_inputs.clone_from(inputs);
+    }
+    last.has_current_archiver = last.archiver_inputs == *inputs;
+}
+
+/// Updates `status.lastBackup`, BackupHealthy and PruningBlocked, from a new check or the last one.
+fn update_backups(
+    cluster: &Cluster,
+    snapshot: &Snapshot,
+    outcome: &Outcome<'_>,
+    last: &mut CheckResults,
+    status: &mut CretoClusterStatus,
+) {
+    let due = &snapshot.due;
+    let now = snapshot.now;
 
     if due.backups {
         match backup_health(cluster, snapshot, outcome) {
@@ -132,6 +185,7 @@ pub(crate) fn derive(
                 last.health = Some(health);
             }
             Err(error) => {
+                // After a transient error, the last result holds until the next backup is late.
                 let expire = |health: Health| health.unobserved(&error.to_string(), now);
                 last.failed = true;
                 last.health = last.health.take().map(expire);
@@ -144,18 +198,6 @@ pub(crate) fn derive(
         set(status, condition::PRUNING, last.pruning.clone(), now);
         status.last_backup = health.last;
     }
-
-    if due.metadata {
-        last.metadata_error = outcome.error(Component::Metadata);
-    }
-
-    last.rejections.update(cluster, snapshot, outcome);
-    if let Some(rejection) = last.rejections.first() {
-        super::escalation::stall(cluster, status, &rejection.message, now);
-        if find(&status.conditions, condition::ADMITTED).is_none() {
-            admission::report(status, &cluster.status.conditions, Some(rejection.clone()), now);
-        }
-    }
 }
 
 /// Returns the health of the backups. An error that no retry fixes makes them unhealthy.
@@ -164,9 +206,10 @@ pub(crate) fn derive(
 fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Result<Health> {
     let mut problems = Vec::new();
     for error in outcome.errors(Component::Schedule) {
-        // After a rejected Role, its RoleBinding fails with NotFound.
         let is_permanent =
             error.is::<PermanentError>() || Failure::of_error(error).reason.is_some();
+        // An error that follows a permanent one counts as its consequence: after a rejected Role,
+        // the RoleBinding fails with NotFound.
         ensure!(is_permanent || !problems.is_empty(), "{error:#}");
         problems.push(error.to_string());
     }
@@ -176,9 +219,11 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
 
     let spec = cluster.spec.backup.as_ref();
     let schedule_text = spec.and_then(|spec| spec.schedule.as_deref());
+    let is_active = spec.is_some_and(|spec| !spec.suspend);
     // The API server accepts a schedule that never fires.
-    if let Some(text) =
-        schedule_text.filter(|text| spec.is_some_and(|spec| !spec.suspend) && never_fires(text))
+    if let Some(text) = schedule_text
+        && is_active
+        && never_fires(text)
     {
         problems.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }
@@ -237,7 +282,9 @@ fn standby(
     status: &mut CretoClusterStatus,
 ) {
     let spec = cluster.spec.backup.as_ref().and_then(|backup| backup.standby.as_ref());
-    let spec = spec.filter(|_| cluster.is_standby() && !status.bootstrapped);
+    // After a failover the spec may keep the field, but the cluster has a chain.
+    let is_waiting = cluster.is_standby() && !status.bootstrapped;
+    let spec = if is_waiting { spec } else { None };
     let replica = outcome.assessment.replica.clone().or(status.standby.take()).unwrap_or_default();
     let archived_at = replica.archived_at.as_ref().map_or(0, |time| time.0.as_second());
 
@@ -253,7 +300,9 @@ fn superseded(
     last: &mut CheckResults,
     status: &mut CretoClusterStatus,
 ) {
-    if cluster.continuous().is_none() || status.chain_id != cluster.status.chain_id {
+    // Only an archiver searches for successors, and those of another chain do not count.
+    let has_chain_changed = status.chain_id != cluster.status.chain_id;
+    if cluster.continuous().is_none() || has_chain_changed {
         status.successors.clear();
     } else if let Some(reported) = successors::reported(cluster, snapshot, &status.successors) {
         status.successors = reported;
@@ -265,7 +314,9 @@ fn superseded(
     let finding = successors::finding(cluster, &status.successors, last.is_fenced);
     last.is_superseded = finding.is_some() && !cluster.hibernates();
 
-    if !cluster.fences() || !status.bootstrapped || cluster.hibernates() {
+    // A search that fails matters only if there is a fence, and a running chain for it to stop.
+    let needs_search = cluster.fences() && status.bootstrapped && !cluster.hibernates();
+    if !needs_search {
         last.search_problem = None;
     } else if snapshot.due.archive {
         last.search_problem = successors::unknown(cluster, snapshot);

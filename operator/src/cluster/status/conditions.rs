@@ -14,6 +14,8 @@ use k8s_openapi::{
 
 /// Longer messages are truncated, so that `kubectl describe` stays readable.
 pub(super) const MAX_MESSAGE: usize = 2000;
+/// The summary sentence is truncated to this many characters.
+pub(super) const MAX_SENTENCE: usize = 300;
 
 /// Turns `findings` into conditions, and appends those of `before` that no finding replaces.
 pub(super) fn conditions(
@@ -78,7 +80,7 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
 
     // A pause must not hide a lost quorum, and it explains why nothing is repaired.
     if let (Some(paused), Some(unready)) = (paused, unready) {
-        return cut(&format!("{}; {}", paused.message, unready.message), 300);
+        return cut(&format!("{}; {}", paused.message, unready.message), MAX_SENTENCE);
     }
 
     let most_important = paused
@@ -90,5 +92,5 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
         .or_else(|| is(condition::CONFIG_WARNING, "True"))
         .or_else(|| find(conditions, condition::READY))
         .or_else(|| find(conditions, condition::PROGRESSING).filter(is_standby));
-    most_important.map(|condition| cut(&condition.message, 300)).unwrap_or_default()
+    most_important.map(|condition| cut(&condition.message, MAX_SENTENCE)).unwrap_or_default()
 }

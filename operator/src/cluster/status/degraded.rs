@@ -63,91 +63,17 @@ pub(super) fn degraded(
 ) -> Finding {
     let finding =
         |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
-    let participation = &assessment.participation;
 
     if let Stage::Refused(error) = &assessment.stage {
         return finding("True", Reason::Refused(error.reason), error.message.clone());
     }
 
-    // Consensus itself has a problem.
-    if let Some(sequence) = participation.agreement.divided_at {
-        return finding(
-            "True",
-            Reason::ChainDivided,
-            format!("validators report conflicting chain hashes at sequence {sequence}"),
-        );
-    }
-    if !participation.agreement.dissenters.is_empty() {
-        let message = format!(
-            "{} reports another chain hash than {} others; keep its volume as evidence",
-            participation.dissenters().join(", "),
-            participation.quorum.w
-        );
-        return finding("True", Reason::MemberDissents, message);
-    }
-    if let Some(message) = stalled(assessment) {
-        return finding("True", Reason::ConsensusStalled, message);
-    }
-    if assessment.time_ahead_ms > TIME_AHEAD_MS {
-        let message = format!(
-            "chain time is up to {} min ahead of the validators' clocks, so new records are \
-             misdated; see docs/runbooks/ChainTimeAhead.md",
-            assessment.time_ahead_ms.div_ceil(60_000)
-        );
-        return finding("True", Reason::ChainTimeAhead, message);
-    }
-
-    // A key, a name or a volume needs the attention of a person.
-    if let Some(lost) =
-        assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
-    {
-        return finding("True", Reason::Refused(lost.reason), lost.message.clone());
-    }
-    if let Some(name_conflict) = &assessment.name_conflict {
-        return finding(
-            "True",
-            Reason::Refused(name_conflict.reason),
-            name_conflict.message.clone(),
-        );
-    }
-    if let Some(advice) = &assessment.deleted_claims {
-        return finding("True", Reason::VolumeDeleted, advice.clone());
-    }
-    if let Some(advice) = &assessment.unbound_claim {
-        return finding("True", Reason::VolumeUnbound, advice.clone());
-    }
-
-    // A change of the validators or a rollout cannot proceed.
-    if let Some((_, reason, message)) =
-        changes(assessment, applied).filter(|_| assessment.membership.blocked)
-    {
+    let problem = consensus_problem(assessment)
+        .or_else(|| resource_problem(assessment))
+        .or_else(|| blocked_change(assessment, applied))
+        .or_else(|| availability_problem(assessment));
+    if let Some((reason, message)) = problem {
         return finding("True", reason, message);
-    }
-    if assessment.rollout_waits.as_ref().is_some_and(|denial| denial.stalls() || denial.blocks()) {
-        let (_, reason, message) = rollout(assessment, applied);
-        return finding("True", reason, message);
-    }
-    if let Some(failure) = &assessment.pods_refused {
-        return finding("True", Reason::PodsRefused, failure.message.clone());
-    }
-
-    let gateway = assessment.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
-    // Without a quorum the gateway has nothing to follow, and is not the cause.
-    let has_quorum = assessment.stage == Stage::Bootstrapped
-        && participation.participating() >= participation.quorum.q;
-    if let Some(GatewayNotReady { message, .. }) = gateway.filter(|_| has_quorum) {
-        return finding("True", Reason::GatewayNotReady, message.clone());
-    }
-
-    let absent = participation.absent();
-    // A full node falls behind, and its disk is then the cause to report.
-    let has_other_cause = (participation.members.iter())
-        .any(|member| member.state != MemberState::Participating && !assessment.is_full(member));
-    if assessment.stage == Stage::Bootstrapped && has_other_cause {
-        return finding("True", Reason::MembersAbsent, takes_part(participation, &absent));
-    }
-    if let Some(low) = storage_low(assessment) {
-        return finding("True", Reason::StorageLow, low);
     }
 
     if suspicion.status == "True" {
@@ -187,4 +113,98 @@ pub(super) fn degraded(
         _ => "no step failed; the chain is not bootstrapped yet",
     };
     finding("False", Reason::AsExpected, message.to_string())
+}
+
+/// Returns the reason and message of a problem of consensus itself.
+fn consensus_problem(assessment: &Assessment) -> Option<(Reason, String)> {
+    let participation = &assessment.participation;
+
+    // The chain is divided if two different hashes of one record have `w` reports each.
+    if let Some(sequence) = participation.agreement.divided_at {
+        let message = format!("validators report conflicting chain hashes at sequence {sequence}");
+        return Some((Reason::ChainDivided, message));
+    }
+    if !participation.agreement.dissenters.is_empty() {
+        let message = format!(
+            "{} reports another chain hash than {} others; keep its volume as evidence",
+            participation.dissenters().join(", "),
+            participation.quorum.w
+        );
+        return Some((Reason::MemberDissents, message));
+    }
+    if let Some(message) = stalled(assessment) {
+        return Some((Reason::ConsensusStalled, message));
+    }
+    if assessment.time_ahead_ms > TIME_AHEAD_MS {
+        let message = format!(
+            "chain time is up to {} min ahead of the validators' clocks, so new records are \
+             misdated; see docs/runbooks/ChainTimeAhead.md",
+            assessment.time_ahead_ms.div_ceil(60_000)
+        );
+        return Some((Reason::ChainTimeAhead, message));
+    }
+
+    None
+}
+
+/// Returns the reason and message if a key, a name or a volume needs the attention of a person.
+fn resource_problem(assessment: &Assessment) -> Option<(Reason, String)> {
+    if let Some(lost) =
+        assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
+    {
+        return Some((Reason::Refused(lost.reason), lost.message.clone()));
+    }
+    if let Some(name_conflict) = &assessment.name_conflict {
+        return Some((Reason::Refused(name_conflict.reason), name_conflict.message.clone()));
+    }
+    if let Some(advice) = &assessment.deleted_claims {
+        return Some((Reason::VolumeDeleted, advice.clone()));
+    }
+    if let Some(advice) = &assessment.unbound_claim {
+        return Some((Reason::VolumeUnbound, advice.clone()));
+    }
+    None
+}
+
+/// Returns the reason and message if a change of the validators or a rollout cannot proceed.
+fn blocked_change(assessment: &Assessment, applied: &ApplyResult) -> Option<(Reason, String)> {
+    if assessment.membership.blocked
+        && let Some((_, reason, message)) = changes(assessment, applied)
+    {
+        return Some((reason, message));
+    }
+
+    // A denial says why the next pod is not replaced. It stalls the rollout if the new template
+    // seems to be at fault, and blocks it if only a person or an absent validator can lift it.
+    if assessment.rollout_waits.as_ref().is_some_and(|denial| denial.stalls() || denial.blocks()) {
+        let (_, reason, message) = rollout(assessment, applied);
+        return Some((reason, message));
+    }
+
+    let failure = assessment.pods_refused.as_ref()?;
+    Some((Reason::PodsRefused, failure.message.clone()))
+}
+
+/// Returns the reason and message if the gateway, which serves the clients, or a validator is out
+/// of service.
+fn availability_problem(assessment: &Assessment) -> Option<(Reason, String)> {
+    let participation = &assessment.participation;
+    let has_chain = assessment.stage == Stage::Bootstrapped;
+
+    // An unready gateway counts if its pods are overdue, or if none is ready (it is closed).
+    let gateway = assessment.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
+    // Without a quorum the gateway has nothing to follow, and is not the cause.
+    let has_quorum = has_chain && participation.participating() >= participation.quorum.q;
+    if has_quorum && let Some(GatewayNotReady { message, .. }) = gateway {
+        return Some((Reason::GatewayNotReady, message.clone()));
+    }
+
+    // A node with a full disk falls behind. It is reported below for its disk, and not as absent.
+    let has_absent_member = (participation.members.iter())
+        .any(|member| member.state != MemberState::Participating && !assessment.is_full(member));
+    if has_chain && has_absent_member {
+        return Some((Reason::MembersAbsent, takes_part(participation, &participation.absent())));
+    }
+
+    storage_low(assessment).map(|message| (Reason::StorageLow, message))
 }

@@ -50,9 +50,12 @@ fn has_reason(condition: &Condition, reasons: &[Reason]) -> bool {
 /// something less urgent.
 fn yields_to(general: &Condition, cause: &Condition) -> bool {
     let is_symptom = has_reason(general, &[Reason::MembersAbsent, Reason::GatewayNotReady]);
-    (is_symptom && cause.type_ == condition::HOSTS)
-        || (has_reason(general, &[Reason::Undecided, Reason::OpenAccess])
-            && cause.type_ != general.type_)
+    let is_lost_host = cause.type_ == condition::HOSTS;
+    // These two reasons only ask for a decision in the spec.
+    let is_reminder = has_reason(general, &[Reason::Undecided, Reason::OpenAccess]);
+    let is_another_condition = cause.type_ != general.type_;
+
+    (is_symptom && is_lost_host) || (is_reminder && is_another_condition)
 }
 
 /// Starts the deadline of a condition that had the same status for a harmless reason until now,

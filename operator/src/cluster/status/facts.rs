@@ -18,6 +18,11 @@ use k8s_openapi::{
 /// every reconcile.
 pub(super) const LAST_SEEN_STEP: SignedDuration = SignedDuration::from_secs(30);
 
+// Texts that nodes report are truncated to these numbers of characters.
+const MAX_CLUSTER_VERSION: usize = 256;
+const MAX_MEMBER_VERSION: usize = 64;
+const MAX_MEMBER_MESSAGE: usize = 500;
+
 /// Updates `status` with the facts that `w` nodes agree on, and keeps the others.
 ///
 /// The sequence never decreases, because nodes that are behind may be the only ones that respond.
@@ -31,12 +36,14 @@ pub(super) fn update_agreed_facts(
         status.sequence = Some(number(head.sequence).max(status.sequence.unwrap_or_default()));
         status.agreed_at = Some(Time(now));
     }
+    // A term is the epoch, view and leader together.
     if let Some(term) = &participation.agreement.term {
         status.epoch = Some(number(term.epoch));
         status.view = Some(number(term.view));
         status.leader.clone_from(&term.leader);
     }
 
+    // A validator is suspected if the chain holds proof that it violated the protocol.
     let suspected = participation.members.iter().filter(|member| member.suspected);
     status.suspected = suspected.map(|member| member.name.clone()).collect();
 
@@ -45,7 +52,7 @@ pub(super) fn update_agreed_facts(
     versions.sort_unstable();
     versions.dedup();
     if !versions.is_empty() {
-        status.version = Some(cut(&versions.join(", "), 256));
+        status.version = Some(cut(&versions.join(", "), MAX_CLUSTER_VERSION));
     }
 }
 
@@ -55,7 +62,7 @@ pub(super) fn image_version(participation: &Participation) -> Option<String> {
     let mut versions: Vec<&str> =
         participation.ours().filter_map(|member| member.version.as_deref()).collect();
     versions.sort_unstable();
-    versions.get(versions.len() / 2).map(|version| cut(version, 256))
+    versions.get(versions.len() / 2).map(|version| cut(version, MAX_CLUSTER_VERSION))
 }
 
 /// Returns the last state of the old chain that a restored chain continues, given the `origin` in
@@ -82,6 +89,7 @@ pub(super) fn member_status(
 ) -> MemberStatus {
     let before = previous.members.iter().find(|before| before.name == member.name);
 
+    // A waiting node has responded, although only to say that it has no chain to report on yet.
     let has_responded = member.report.is_some() || member.state == MemberState::Waiting;
     let previously_seen = before.and_then(|before| before.last_seen.clone());
     let last_seen = match previously_seen {
@@ -112,13 +120,13 @@ pub(super) fn member_status(
             .version
             .clone()
             .or_else(|| before.and_then(|before| before.version.clone()))
-            .map(|version| cut(&version, 64)),
+            .map(|version| cut(&version, MAX_MEMBER_VERSION)),
         last_seen,
         absent_since: member
             .state
             .cannot_vote()
             .then(|| before.and_then(|before| before.absent_since.clone()).unwrap_or(Time(now))),
-        message: member.message.as_deref().map(|message| cut(message, 500)),
+        message: member.message.as_deref().map(|message| cut(message, MAX_MEMBER_MESSAGE)),
     }
 }
 
@@ -163,12 +171,12 @@ pub(super) fn candidate_status(
         backfill_percent: None,
         first_sequence: None,
         history_truncated: None,
-        version: candidate.version.as_deref().map(|version| cut(version, 64)),
+        version: candidate.version.as_deref().map(|version| cut(version, MAX_MEMBER_VERSION)),
         last_seen: match sequence {
             Some(_) => previously_seen.filter(is_fresh).or(Some(Time(now))),
             None => previously_seen,
         },
         absent_since: None,
-        message: candidate.message.as_deref().map(|message| cut(message, 500)),
+        message: candidate.message.as_deref().map(|message| cut(message, MAX_MEMBER_MESSAGE)),
     }
 }

@@ -37,6 +37,7 @@ pub(super) fn findings(
     // Progressing unless a step has failed.
     let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
+    // A new ledger also refuses writes until a person has saved its backup key.
     let ready = safeguards::hold_ready(cluster, assessment, ready);
 
     let paused = Finding {
@@ -51,15 +52,20 @@ pub(super) fn findings(
         },
     };
 
+    // A validator is suspected if the chain holds proof that it violated the protocol.
     let suspicion = suspicion(assessment, &after.suspected);
-    let progressing = match fenced.filter(|_| applied.errors.is_empty()) {
-        Some(fenced) => Finding { kind: condition::PROGRESSING, status: "True", ..fenced },
-        None => progressing(cluster, assessment, applied, after, now),
+    let progressing = match fenced {
+        Some(fenced) if applied.errors.is_empty() => {
+            Finding { kind: condition::PROGRESSING, status: "True", ..fenced }
+        }
+        _ => progressing(cluster, assessment, applied, after, now),
     };
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
+    // Unsafe settings that an upgrade has kept degrade the cluster until the spec states them.
     let degraded = safeguards::report_undecided(cluster, degraded);
     let [reconciling, stalled] = kstatus_conditions(&progressing);
 
+    // The preflight check measures the network, disks and clocks before the chain starts.
     let preflight = assessment.preflight.as_ref().map(|preflight| Finding {
         kind: condition::PREFLIGHT,
         status: condition_status(preflight.passed()),
@@ -88,6 +94,8 @@ pub(super) fn findings(
         spec::warning(cluster, assessment, applied, after),
     ];
     let findings = findings.into_iter().chain(optional(cluster, assessment)).chain(preflight);
+    // A cluster that is stopped on purpose must not look broken, so hibernation rewrites or drops
+    // some conditions.
     findings
         .filter_map(|finding| {
             hibernation::adjust(cluster, assessment, &applied.errors, finding, now)

@@ -98,9 +98,16 @@ pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<St
     let spec = &cluster.spec;
     let status = &cluster.status;
 
-    let is_stopped =
-        assessment.hibernation == Some(0) && spec.members.is_none() && !lacks_end(cluster);
-    let backup = spec.backup.as_ref().filter(|backup| is_stopped && backup.continuous.is_some())?;
+    // `hibernation` counts the pods that have yet to stop.
+    let has_no_pods = assessment.hibernation == Some(0);
+    // `spec.members` names validators elsewhere, which may continue the chain.
+    let runs_all_validators = spec.members.is_none();
+    if !has_no_pods || !runs_all_validators || lacks_end(cluster) {
+        return None;
+    }
+
+    // The archive must be in the present bucket, and reach the chain's newest known sequence.
+    let backup = spec.backup.as_ref().filter(|backup| backup.continuous.is_some())?;
     let archive =
         status.archive.as_ref().filter(|archive| archive.place == backup.destination.location())?;
     let sequence = archive.sequence.filter(|archived| Some(*archived) >= status.sequence)?;
@@ -109,6 +116,7 @@ pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<St
 
 /// Returns the condition Hibernated.
 pub(super) fn finding(cluster: &Cluster, assessment: &Assessment) -> Finding {
+    // `hibernation` is the number of pods that have yet to stop, and is absent during the drain.
     let (reason, message) = match (assessment.hibernation, assessment.drain) {
         (Some(0), _) => {
             let stopped = "hibernated: all pods are stopped and the volumes are kept; set \

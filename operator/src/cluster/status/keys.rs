@@ -52,7 +52,8 @@ pub(super) fn keys(
         return finding("False", Reason::Refused(lost.reason), lost.message.clone());
     }
 
-    // The chain only knows the new admin key once the present one has signed the exchange.
+    // A new admin key counts only once the key that it replaces has signed the exchange. This error
+    // says that the former key could not sign.
     let is_former_admin_error =
         |error: &&Arc<StepError>| matches!(***error, StepError::FormerAdmin { .. });
     if let Some(error) = errors.iter().find(is_former_admin_error) {
@@ -60,40 +61,8 @@ pub(super) fn keys(
         return finding("False", reason, error.to_string());
     }
 
-    // With a single owner, every validator is one of the cluster's pods or listed in the spec.
-    let is_listed = |name: &str| cluster.external.iter().any(|external| external.name == name);
-    let unknown_members = assessment
-        .participation
-        .members
-        .iter()
-        .filter(|member| !member.is_ours() && !is_listed(&member.name));
-    let unknown_members: Vec<&str> = unknown_members.map(|member| member.name.as_str()).collect();
-    if cluster.spec.owners().is_none() && !unknown_members.is_empty() {
-        let message = format!(
-            "{} is a validator, and neither a pod of this CretoCluster nor in \
-            spec.members.external; the operator removes it. Unless you have just removed it there, \
-            somebody else signs with the admin key: replace the key (spec.keys.admin.replaces)",
-            unknown_members.join(", ")
-        );
-        return finding("False", Reason::MemberUnknown, message);
-    }
-
-    let foreign: Vec<String> = assessment
-        .participation
-        .members
-        .iter()
-        .filter(|member| member.state == MemberState::Foreign)
-        .map(|member| {
-            format!("{} ({})", member.name, member.message.as_deref().unwrap_or_default())
-        })
-        .collect();
-    if !foreign.is_empty() {
-        let message = format!(
-            "not the validators that the genesis names: {}; if a volume was lost or exchanged, \
-            restore the original",
-            foreign.join(", ")
-        );
-        return finding("False", Reason::MemberForeign, message);
+    if let Some((reason, message)) = validator_mismatch(cluster, assessment) {
+        return finding("False", reason, message);
     }
 
     if assessment.identity.as_ref().is_some_and(|identity| identity.admins_unproven) {
@@ -116,4 +85,46 @@ pub(super) fn keys(
         names"
             .to_string(),
     )
+}
+
+/// Returns the reason and message if the chain has a validator that the spec does not explain, or a
+/// pod is foreign: it has another key or chain than the validator whose name it bears.
+fn validator_mismatch(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason, String)> {
+    // Unless several organizations (owners) share the chain, every validator is one of the
+    // cluster's pods or listed in the spec.
+    let is_listed = |name: &str| cluster.external.iter().any(|external| external.name == name);
+    let unknown_members = assessment
+        .participation
+        .members
+        .iter()
+        .filter(|member| !member.is_ours() && !is_listed(&member.name));
+    let unknown_members: Vec<&str> = unknown_members.map(|member| member.name.as_str()).collect();
+    if cluster.spec.owners().is_none() && !unknown_members.is_empty() {
+        let message = format!(
+            "{} is a validator, and neither a pod of this CretoCluster nor in \
+            spec.members.external; the operator removes it. Unless you have just removed it there, \
+            somebody else signs with the admin key: replace the key (spec.keys.admin.replaces)",
+            unknown_members.join(", ")
+        );
+        return Some((Reason::MemberUnknown, message));
+    }
+
+    let foreign: Vec<String> = assessment
+        .participation
+        .members
+        .iter()
+        .filter(|member| member.state == MemberState::Foreign)
+        .map(|member| {
+            format!("{} ({})", member.name, member.message.as_deref().unwrap_or_default())
+        })
+        .collect();
+    if !foreign.is_empty() {
+        let message = format!(
+            "not the validators that the genesis names: {}; if a volume was lost or exchanged, \
+            restore the original",
+            foreign.join(", ")
+        );
+        return Some((Reason::MemberForeign, message));
+    }
+    None
 }

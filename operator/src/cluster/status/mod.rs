@@ -50,7 +50,7 @@ use crate::{
     spec::{Cluster, placement},
 };
 use columns::quorum_column;
-use conditions::{conditions, sentence};
+use conditions::{MAX_MESSAGE, MAX_SENTENCE, conditions, sentence};
 use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, update_agreed_facts};
@@ -121,17 +121,79 @@ pub fn derive(
     }
     update_agreed_facts(&mut status, participation, now);
 
-    let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    let quorum = update_members(&mut status, previous, assessment, now);
+    status.owners.clone_from(&assessment.owners);
+    status.selector = Some(label_selector(&cluster.names.selector()));
+
+    update_images(&mut status, assessment);
+    status.protocol_version = assessment.protocol.map(i64::from);
+    status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
+    status.updated_replicas = Some(to_i32(assessment.updated));
+    // This dates the first pod template that is not proven to work. It keeps its value until the
+    // StatefulSet controller has seen the newest template.
+    if !assessment.stateful_set_pending {
+        status.unproven_since = assessment.unproven_since.and_then(time);
+    }
+    update_volumes(&mut status, cluster, assessment, now);
+    status.accepted_affinities = placement::accepted(&cluster.spec);
+    status.api.clone_from(&assessment.gateway);
+    status.chain_end = hibernation::chain_end(cluster, assessment);
+
+    // The conditions depend on the fields above, and the summary depends on the conditions.
+    let findings = findings(cluster, assessment, applied, &status, now);
+    status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
+    hibernation::start_deadline(cluster, &mut status.conditions, now);
+    // `hibernation` counts the pods that have yet to stop. A standby waits for a restore.
+    let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
+    if assessment.is_standby_ready || is_hibernated {
+        // Helm and Flux take a resource for unfinished unless Ready is True or absent.
+        set(&mut status, condition::READY, None, now);
+    }
+    // Sets the condition Admitted if the API server has rejected a request for good.
+    admission::report(
+        &mut status,
+        &previous.conditions,
+        admission::of_chain(assessment, applied),
+        now,
+    );
+
+    let history = storage::history(&status.members);
+    set(&mut status, condition::HISTORY_COMPLETE, history, now);
+    set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
+    set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
+
+    status.summary = Some(columns::summary(&status, &quorum, participation));
+    status.quorum = Some(quorum);
+    status
+}
+
+/// Converts a count to the integer type of the CRD.
+fn to_i32(count: usize) -> i32 {
+    i32::try_from(count).unwrap_or(i32::MAX)
+}
+
+/// Updates `status.members` and the fields that follow from it, and returns `status.quorum`.
+///
+/// The list has the validators, and then the candidates, pods that are to become validators. Of `n`
+/// validators `f` may be faulty, and `q` must sign each record. It assumes that `status.sequence`
+/// is up to date, because each member's lag counts from it.
+fn update_members(
+    status: &mut CretoClusterStatus,
+    previous: &CretoClusterStatus,
+    assessment: &Assessment,
+    now: Timestamp,
+) -> QuorumStatus {
+    let participation = &assessment.participation;
     let mut quorum = QuorumStatus {
-        size: count(participation.quorum.n),
-        required: count(participation.quorum.q),
-        participating: count(participation.participating()),
-        fault_tolerance: count(participation.quorum.f),
+        size: to_i32(participation.quorum.n),
+        required: to_i32(participation.quorum.q),
+        participating: to_i32(participation.participating()),
+        fault_tolerance: to_i32(participation.quorum.f),
     };
 
     // A restarted operator that reaches no node knows only the validators of the genesis, and not
     // those of later epochs (periods with one set of keys). The previous status knows better.
-    let last_known_quorum = previous.quorum.as_ref().filter(|_| assessment.lacks_epochs);
+    let last_known_quorum = if assessment.lacks_epochs { previous.quorum.as_ref() } else { None };
     if let Some(known) = last_known_quorum {
         quorum = QuorumStatus { participating: quorum.participating, ..known.clone() };
     }
@@ -151,7 +213,7 @@ pub fn derive(
         keep_keys(&mut status.members, &previous.members);
         status.suspected.clone_from(&previous.suspected);
     } else {
-        status.replicas = Some(count(participation.ours().count()));
+        status.replicas = Some(to_i32(participation.ours().count()));
     }
 
     if assessment.hibernation.is_some() {
@@ -163,21 +225,28 @@ pub fn derive(
         }
     }
 
-    status.owners.clone_from(&assessment.owners);
-    status.selector = Some(label_selector(&cluster.names.selector()));
+    quorum
+}
+
+/// Updates the image that all nodes run, and the history of images with their protocol versions.
+fn update_images(status: &mut CretoClusterStatus, assessment: &Assessment) {
+    let participation = &assessment.participation;
 
     // Record the image once all nodes run it. A cluster whose spec names no image keeps this one.
     let all_participate =
         participation.ours().all(|member| member.state == MemberState::Participating);
+    // A returning validator has a new pod that has not participated for long enough yet.
+    let is_rollout_over = assessment.outdated.is_empty() && assessment.returning.is_empty();
     if assessment.stage == Stage::Bootstrapped
         && all_participate
-        && assessment.outdated.is_empty()
-        && assessment.returning.is_empty()
+        && is_rollout_over
         && let Some(image) = &assessment.settled_image
     {
         status.image = Some(image.clone());
         status.image_version = facts::image_version(participation);
     }
+
+    // The image moves to the end of the history, and the oldest entries make room.
     if let Some((image, protocol)) =
         assessment.settled_image.as_ref().zip(assessment.supported_protocol)
     {
@@ -186,48 +255,27 @@ pub fn derive(
         history.push(ImageStatus { image: image.clone(), protocol_version: protocol.into() });
         history.drain(..history.len().saturating_sub(IMAGE_HISTORY));
     }
+}
 
-    status.protocol_version = assessment.protocol.map(i64::from);
-    status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
-    status.updated_replicas = Some(count(assessment.updated));
-    if !assessment.stateful_set_pending {
-        status.unproven_since = assessment.unproven_since.and_then(time);
-    }
+/// Updates the size and the claims of the volumes, and since when volumes wait to be expanded.
+fn update_volumes(
+    status: &mut CretoClusterStatus,
+    cluster: &Cluster,
+    assessment: &Assessment,
+    now: Timestamp,
+) {
+    let previous = &cluster.status;
     status.storage_size.clone_from(&assessment.volume_size);
     status.outdated_claims.clone_from(&assessment.outdated_claims);
-    status.accepted_affinities = placement::accepted(&cluster.spec);
-    status.ungrown_since = (!assessment.awaiting_expansion.is_empty()).then(|| {
+
+    status.ungrown_since = if assessment.awaiting_expansion.is_empty() {
+        None
+    } else if previous.observed_generation == Some(cluster.generation) {
+        previous.ungrown_since.clone().or(Some(Time(now)))
+    } else {
         // The wait for larger volumes restarts with each generation of the spec.
-        let is_same_generation = previous.observed_generation == Some(cluster.generation);
-        previous.ungrown_since.clone().filter(|_| is_same_generation).unwrap_or(Time(now))
-    });
-    status.api.clone_from(&assessment.gateway);
-    status.chain_end = hibernation::chain_end(cluster, assessment);
-
-    // The conditions depend on the fields above, and the summary depends on the conditions.
-    let findings = findings(cluster, assessment, applied, &status, now);
-    status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
-    hibernation::start_deadline(cluster, &mut status.conditions, now);
-    let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
-    if assessment.is_standby_ready || is_hibernated {
-        // Helm and Flux take a resource for unfinished unless Ready is True or absent.
-        set(&mut status, condition::READY, None, now);
-    }
-    admission::report(
-        &mut status,
-        &previous.conditions,
-        admission::of_chain(assessment, applied),
-        now,
-    );
-
-    let history = storage::history(&status.members);
-    set(&mut status, condition::HISTORY_COMPLETE, history, now);
-    set(&mut status, condition::SEARCH, storage::search(&assessment.storage), now);
-    set(&mut status, condition::FILLING, storage::filling(cluster, &assessment.storage), now);
-
-    status.summary = Some(columns::summary(&status, &quorum, participation));
-    status.quorum = Some(quorum);
-    status
+        Some(Time(now))
+    };
 }
 
 /// Returns the status of a cluster that was not observed, such as one with an invalid spec.
@@ -258,6 +306,7 @@ pub fn for_invalid_spec(
     // No backup is created for an invalid spec.
     let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
+    // `place` names the bucket, and is empty once the archiver has been removed.
     let archive = previous.archive.as_ref().filter(|archive| !archive.place.is_empty());
     findings.extend(archive.map(|_| finding(condition::ARCHIVING, "Unknown")));
     for kind in EVALUATED_FROM_SPEC {
@@ -270,7 +319,7 @@ pub fn for_invalid_spec(
         summary.quorum = quorum_column(&status.conditions, quorum.required);
     }
     // The other conditions are of an earlier generation, and one of them may say that it is paused.
-    summary.status = cut(message, 300);
+    summary.status = cut(message, MAX_SENTENCE);
     status.summary = Some(summary);
     status
 }
@@ -304,6 +353,7 @@ pub fn after_failed_observation(
     // Nothing was done for a newer generation.
     let generation = previous.observed_generation.unwrap_or_default();
     status.conditions = conditions(&previous.conditions, findings, generation, now);
+    // Only a permanent rejection by the API server has a reason.
     if failure.reason.is_some() {
         admission::report(&mut status, &previous.conditions, failure.rejection(), now);
     }
@@ -329,7 +379,7 @@ pub fn set(
         type_: kind.into(),
         status: value.into(),
         reason: reason.into(),
-        message: cut(&message, 2000),
+        message: cut(&message, MAX_MESSAGE),
         observed_generation: status.observed_generation,
         last_transition_time: since(&status.conditions, kind, value, now),
     });

@@ -175,6 +175,8 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyRes
 /// Returns the progress of a cluster that has no genesis yet. `waiting_for` is the plan's
 /// description of what the bootstrap waits for.
 fn bootstrap_progress(cluster: &Cluster, assessment: &Assessment, waiting_for: &str) -> Progress {
+    // `image_held` says why `spec.image` is not rolled out. It counts only if it is the very thing
+    // that the bootstrap waits for.
     if assessment.image_held.as_deref() == Some(waiting_for) {
         return ("False", Reason::ImageTooOld, waiting_for.to_owned());
     }
@@ -185,6 +187,7 @@ fn bootstrap_progress(cluster: &Cluster, assessment: &Assessment, waiting_for: &
     }
 
     // The backup destination holds an earlier ledger of this cluster, which may need restoring.
+    // No genesis is created meanwhile. A standby expects that ledger, so it is no problem there.
     if let Some(earlier_ledger) = cluster.earlier_ledger()
         && earlier_ledger.status == "True"
         && cluster.awaits_destination()
@@ -218,8 +221,13 @@ fn running_chain_progress(
 
     // A rollout continues despite an invalid affinity, but must not hide it. An invalid schedule
     // is reported only while the operator is idle.
-    let placement_fault = cluster.placement_fault.clone().filter(|_| is_idle || status == "True");
-    let spec_fault = placement_fault.or_else(|| spec::schedule_fault(cluster).filter(|_| is_idle));
+    let spec_fault = if is_idle {
+        cluster.placement_fault.clone().or_else(|| spec::schedule_fault(cluster))
+    } else if status == "True" {
+        cluster.placement_fault.clone()
+    } else {
+        None
+    };
     if let Some(fault) = spec_fault {
         return ("False", Reason::Refused(TerminalReason::InvalidSpec), fault);
     }
@@ -258,6 +266,7 @@ fn restore_failure(
 
 /// Returns the progress of adding, replacing or removing validators, if such a change is due.
 pub(super) fn changes(assessment: &Assessment, applied: &ApplyResult) -> Option<Progress> {
+    // The plan leaves this message empty if no change is due.
     let progress = &assessment.membership.progress;
     if progress.is_empty() {
         return None;
@@ -280,35 +289,69 @@ pub(super) fn changes(assessment: &Assessment, applied: &ApplyResult) -> Option<
 /// Returns how far the pods and other objects of a running chain have converged on the spec. The
 /// reason is Settled if nothing is left to do.
 pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progress {
-    // 1. Something keeps the rollout from starting. The control key authenticates the operator to
-    //    the nodes, and no pod can be created without it.
+    rollout_obstacle(assessment)
+        .or_else(|| pod_replacement(assessment, applied))
+        .or_else(|| node_convergence(assessment))
+        .or_else(|| client_access(assessment))
+        .or_else(|| kubernetes_wait(assessment))
+        .unwrap_or_else(|| idle_progress(assessment))
+}
+
+/// Returns the progress if something keeps the rollout from starting.
+fn rollout_obstacle(assessment: &Assessment) -> Option<Progress> {
+    // The control key authenticates the operator to the nodes, and no pod is created without it.
     if let Some(message) = &assessment.control_key_waits {
-        return ("True", Reason::WaitingForDeletion, message.clone());
+        return Some(("True", Reason::WaitingForDeletion, message.clone()));
     }
     if let Some(name_conflict) = &assessment.name_conflict {
-        return ("False", Reason::Refused(name_conflict.reason), name_conflict.message.clone());
+        return Some((
+            "False",
+            Reason::Refused(name_conflict.reason),
+            name_conflict.message.clone(),
+        ));
     }
     if let Some(message) = &assessment.image_held {
-        return ("False", Reason::ImageTooOld, message.clone());
+        return Some(("False", Reason::ImageTooOld, message.clone()));
     }
     if assessment.stateful_set_pending {
         let message = "waiting until the StatefulSet controller has seen the newest template";
-        return ("True", Reason::RollingOut, message.to_string());
+        return Some(("True", Reason::RollingOut, message.to_string()));
     }
+    None
+}
 
-    // 2. Pods are outdated. A denial says why the next of them may not be replaced now.
-    let outdated_pods =
-        || format!("{} still run an older template", assessment.outdated.join(", "));
+/// Returns the part of a message that names the outdated pods.
+fn outdated_pods(assessment: &Assessment) -> String {
+    format!("{} still run an older template", assessment.outdated.join(", "))
+}
+
+/// Returns the progress of replacing outdated pods, unless they only wait for a maintenance window.
+fn pod_replacement(assessment: &Assessment, applied: &ApplyResult) -> Option<Progress> {
+    // A denial says why the next pod may not be replaced now. It stalls the rollout if the new
+    // template seems to be at fault, and blocks it if only a person or an absent validator can lift
+    // it. Any other denial is an ordinary wait.
     let denial = assessment.rollout_waits.as_ref();
     match denial {
         Some(denial) if denial.stalls() => {
-            return ("False", Reason::RolloutStalled, format!("{}; {denial}", outdated_pods()));
+            return Some((
+                "False",
+                Reason::RolloutStalled,
+                format!("{}; {denial}", outdated_pods(assessment)),
+            ));
         }
         Some(denial @ Denial::VolumeGoes(_)) => {
-            return ("False", Reason::VolumeDeleted, format!("{}; {denial}", outdated_pods()));
+            return Some((
+                "False",
+                Reason::VolumeDeleted,
+                format!("{}; {denial}", outdated_pods(assessment)),
+            ));
         }
         Some(denial) if denial.blocks() => {
-            return ("False", Reason::RolloutBlocked, format!("{}; {denial}", outdated_pods()));
+            return Some((
+                "False",
+                Reason::RolloutBlocked,
+                format!("{}; {denial}", outdated_pods(assessment)),
+            ));
         }
         _ => {}
     }
@@ -316,10 +359,18 @@ pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progres
         let wait_reason =
             denial.map(ToString::to_string).or_else(|| applied.eviction_waits.clone());
         let suffix = wait_reason.map(|reason| format!("; {reason}")).unwrap_or_default();
-        return ("True", Reason::RollingOut, format!("{}{suffix}", outdated_pods()));
+        return Some((
+            "True",
+            Reason::RollingOut,
+            format!("{}{suffix}", outdated_pods(assessment)),
+        ));
     }
+    None
+}
 
-    // 3. Replaced pods have not participated for long enough, or nodes have old settings.
+/// Returns the progress if replaced pods have not participated for long enough (they are
+/// returning), or nodes have yet to reload their settings (they are behind).
+fn node_convergence(assessment: &Assessment) -> Option<Progress> {
     if !assessment.returning.is_empty() {
         let names = assessment.returning.join(", ");
         let seconds = assessment.min_ready_ms / 1000;
@@ -329,7 +380,7 @@ pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progres
             let minutes = cretoai_roster::budget::LEAST_AFTER_RESTART_MS / 60_000;
             message += &format!(", or {minutes} min after a restart of the container");
         }
-        return ("True", Reason::RollingOut, message);
+        return Some(("True", Reason::RollingOut, message));
     }
     if !assessment.behind.is_empty() {
         let message = format!(
@@ -337,10 +388,14 @@ pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progres
             say why if they do not",
             assessment.behind.join(", ")
         );
-        return ("True", Reason::RollingOut, message);
+        return Some(("True", Reason::RollingOut, message));
     }
+    None
+}
 
-    // 4. Clients cannot reach the cluster through its Service and gateway as the spec asks.
+/// Returns the progress if clients cannot reach the cluster through its Service and gateway as the
+/// spec asks.
+fn client_access(assessment: &Assessment) -> Option<Progress> {
     let service_message = assessment.service_waits.as_deref();
     let gateway = assessment.unready.as_ref();
     let gateway_message = gateway.map(|gateway| gateway.message.as_str());
@@ -350,25 +405,35 @@ pub(super) fn rollout(assessment: &Assessment, applied: &ApplyResult) -> Progres
             Some(GatewayNotReady { stalls: true, .. }) => ("False", Reason::GatewayNotReady),
             _ => ("True", Reason::RollingOut),
         };
-        return (status, reason, messages.join("; "));
+        return Some((status, reason, messages.join("; ")));
     }
+    None
+}
 
-    // 5. Kubernetes has yet to delete an object or to expand a volume.
+/// Returns the progress if Kubernetes has yet to delete an object or to expand a volume.
+fn kubernetes_wait(assessment: &Assessment) -> Option<Progress> {
     if !assessment.terminating_objects.is_empty() {
         let message = format!(
             "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
             has to remove them",
             assessment.terminating_objects.join(", ")
         );
-        return ("True", Reason::WaitingForDeletion, message);
+        return Some(("True", Reason::WaitingForDeletion, message));
     }
     if let Some(message) = awaiting_expansion(assessment) {
-        return ("True", Reason::VolumesTooSmall, message);
+        return Some(("True", Reason::VolumesTooSmall, message));
     }
+    None
+}
 
-    // 6. All that is left waits for a maintenance window.
+/// Returns the progress if nothing is under way: all is done, or waits for a maintenance window.
+fn idle_progress(assessment: &Assessment) -> Progress {
     if let Some(window) = &assessment.window_waits {
-        return ("False", Reason::WaitingForWindow, format!("{}; {window}", outdated_pods()));
+        return (
+            "False",
+            Reason::WaitingForWindow,
+            format!("{}; {window}", outdated_pods(assessment)),
+        );
     }
     if let Some(window) = &assessment.gateway_window_waits {
         let message = format!("the gateway still runs an earlier default image; {window}");

@@ -23,8 +23,9 @@ use cretoai_roster::{
 /// host can stall one validator for two seconds while a rollout restarts another one.
 const PEER_TIMEOUT_MS: u64 = 10_000;
 
-/// Returns true if enough validators report that they have no quorum to prove its loss.
-fn is_loss_reported(participation: &Participation) -> bool {
+/// Returns true if the `report` of the validator `name` says that it has no quorum, and gives no
+/// reason to expect that it is about to have one.
+fn reports_loss(participation: &Participation, name: &str, report: &SelfReport) -> bool {
     let may_vote = |peer: &&PeerConnection| {
         let member = participation.members.iter().find(|member| member.name == peer.name);
         peer.connected
@@ -33,38 +34,49 @@ fn is_loss_reported(participation: &Participation) -> bool {
     };
     let is_slow =
         |peer: &PeerConnection| peer.last_seen_ms.is_some_and(|ago| ago > CONNECTED_WITHIN_MS);
-    let reports_loss = |name: &str, report: &SelfReport| {
-        let mut peers = report.peers.iter().filter(|peer| peer.name != name).filter(may_vote);
-        let is_connected_to_quorum = peers.clone().count() + 1 >= participation.quorum.q;
-        // A node is also connected to peers that cannot sign. If it is not ready although no peer
-        // is slow, then the peers that the operator cannot reach are of that kind.
-        let may_recover =
-            participation.participating() >= participation.quorum.q || peers.any(is_slow);
-        let is_ready = report.ready || report.storage_low;
-        report.role == Role::Validator && !is_ready && !(is_connected_to_quorum && may_recover)
-    };
+
+    let mut peers = report.peers.iter().filter(|peer| peer.name != name).filter(may_vote);
+    // The validator counts itself in addition to its peers.
+    let is_connected_to_quorum = peers.clone().count() + 1 >= participation.quorum.q;
+    // Connections alone prove nothing, because a node is also connected to peers that cannot sign.
+    // They are believed if the operator sees a quorum too, or a slow peer explains the unreadiness.
+    let may_recover = participation.participating() >= participation.quorum.q || peers.any(is_slow);
+    // `storage_low` means that the node would be ready if it had disk space.
+    let is_ready = report.ready || report.storage_low;
+
+    report.role == Role::Validator && !is_ready && !(is_connected_to_quorum && may_recover)
+}
+
+/// Returns true if enough validators report that they have no quorum to prove its loss.
+fn is_loss_reported(participation: &Participation) -> bool {
     let reports = |member: &&Member| {
-        member.report.as_ref().is_some_and(|report| reports_loss(&member.name, report))
+        let report = member.report.as_ref();
+        report.is_some_and(|report| reports_loss(participation, &member.name, report))
     };
 
-    // A validator that surely casts no vote is as good as one that reports.
+    // The reporters could be a zone that is cut off. `proves_absence` is the number that rules this
+    // out. A validator that surely casts no vote counts towards it like one that reports.
     let outside_quorum =
         participation.members.iter().filter(|member| reports(member) || member.state.cannot_vote());
     if outside_quorum.count() < participation.quorum.proves_absence() {
         return false;
     }
 
-    let reporting = participation.members.iter().filter(reports);
+    // `w` ready validators would include an honest one that does have a quorum.
+    let is_contradicted = participation.ready() >= participation.quorum.w;
     // In a chain of several owners, `w` counts only ours, and the others may decide without them.
-    participation.ready() < participation.quorum.w
-        && reporting.count() >= participation.quorum.w.max(participation.quorum.f + 1)
+    let reporters_needed = participation.quorum.w.max(participation.quorum.f + 1);
+    !is_contradicted && participation.members.iter().filter(reports).count() >= reporters_needed
+}
+
+/// Returns the condition QuorumAvailable with these values.
+fn finding(status: &'static str, reason: Reason, message: String) -> Finding {
+    Finding { kind: condition::QUORUM, status, reason, message }
 }
 
 /// Returns the condition QuorumAvailable. Once the chain exists, it is Unknown if the operator can
 /// prove neither a quorum nor its loss.
 pub(super) fn quorum(assessment: &Assessment) -> Finding {
-    let finding =
-        |status, reason, message| Finding { kind: condition::QUORUM, status, reason, message };
     let participation = &assessment.participation;
 
     match &assessment.stage {
@@ -88,6 +100,8 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         Stage::Refused(_) | Stage::Bootstrapped => {}
     }
 
+    // The chain is divided if two different hashes of one record have `w` reports each. No report
+    // is believed then.
     if let Some(sequence) = participation.agreement.divided_at {
         // In a chain of several owners, this operator only compares the nodes of its own owner.
         let faulty = if participation.ours().count() == participation.members.len() {
@@ -102,38 +116,48 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
         return finding("Unknown", Reason::ChainDivided, message);
     }
 
+    if participation.participating() >= participation.quorum.q {
+        with_enough_participants(participation)
+    } else {
+        with_too_few_participants(assessment)
+    }
+}
+
+/// Returns QuorumAvailable if at least `q` validators participate. They may respond to the operator
+/// and not reach each other, so `w` of them must also report that they are connected to a quorum.
+fn with_enough_participants(participation: &Participation) -> Finding {
+    if participation.ready() >= participation.quorum.w {
+        let absent = participation.absent();
+        let message = format!("{}{}", takes_part(participation, &absent), tolerance(participation));
+        return finding("True", Reason::QuorumParticipates, message);
+    }
+
+    let participating = participation.participating();
+    let member_messages: Vec<String> = participation
+        .members
+        .iter()
+        .filter_map(|member| Some(format!("{} ({})", member.name, member.message.as_deref()?)))
+        .collect();
+    let message = format!(
+        "{participating} validators respond, but they do not form a quorum yet: {}",
+        member_messages.join(", ")
+    );
+    let reason =
+        if is_loss_reported(participation) { Reason::QuorumLost } else { Reason::NotConnected };
+    finding("False", reason, message)
+}
+
+/// Returns QuorumAvailable if fewer than `q` validators are known to participate. It is False if
+/// the loss is certain, and Unknown if validators that the operator cannot see may form a quorum.
+fn with_too_few_participants(assessment: &Assessment) -> Finding {
+    let participation = &assessment.participation;
     let participating = participation.participating();
     let needed = participation.quorum.q;
     let absent = participation.absent();
-    if participating >= needed {
-        if participation.ready() < participation.quorum.w {
-            let member_messages: Vec<String> = participation
-                .members
-                .iter()
-                .filter_map(|member| {
-                    Some(format!("{} ({})", member.name, member.message.as_deref()?))
-                })
-                .collect();
-            let message = format!(
-                "{participating} validators respond, but they do not form a quorum yet: {}",
-                member_messages.join(", ")
-            );
-            let reason = if is_loss_reported(participation) {
-                Reason::QuorumLost
-            } else {
-                Reason::NotConnected
-            };
-            return finding("False", reason, message);
-        }
-        return finding(
-            "True",
-            Reason::QuorumParticipates,
-            format!("{}{}", takes_part(participation, &absent), tolerance(participation)),
-        );
-    }
-
-    // From here on, fewer than a quorum are known to participate.
+    // Describes the change of the validators that is due. It is empty if there is none.
     let progress = &assessment.membership.progress;
+
+    // So many validators have lost their keys that the chain can never replace them.
     if assessment.membership.lost {
         let size = participation.quorum.n;
         let message = format!(
@@ -145,7 +169,9 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
 
     // An owner without a participating validator learns nothing, and the others may continue.
     let is_shared = participation.ours().count() < participation.members.len();
-    if is_shared && participation.agreement.head.is_none() && !progress.is_empty() {
+    let knows_newest_record = participation.agreement.head.is_some();
+    let is_change_due = !progress.is_empty();
+    if is_shared && !knows_newest_record && is_change_due {
         let message = format!(
             "no validator of this owner is participating, so it is not known here whether the \
              others decide; {progress}"
@@ -160,7 +186,8 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
              knows are missing: {}",
             absent.join(", ")
         );
-        // Validators of a later epoch are among the candidates.
+        // Pods that are validators of a later epoch look like candidates, which have yet to join.
+        // The loss is certain only if none of those can vote either.
         let candidates = assessment.membership.candidates.iter().map(|candidate| candidate.state);
         let mut states = participation.members.iter().map(|member| member.state).chain(candidates);
         if states.all(MemberState::cannot_vote) {
@@ -172,9 +199,9 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
     // A container that runs but does not respond to the operator may still vote.
     let may_vote = |state| matches!(state, MemberState::Unreachable | MemberState::Silent);
     let unreachable = participation.members.iter().filter(|member| may_vote(member.state)).count();
-    // In a chain of several owners, this operator cannot see whether the others' nodes decide.
-    // Nor can it if it reaches only one zone.
     let is_unknown = participating + unreachable >= needed && !is_loss_reported(participation);
+    // The message is hedged, because the operator cannot see whether other owners' nodes decide, or
+    // those of a zone that it does not reach.
     let qualifier = if is_shared || is_unknown { "as seen from here, " } else { "" };
     let message = format!(
         "{participating} of {} validators are participating, {needed} are needed; missing: {}; \

@@ -37,21 +37,21 @@ const STALLED_MS: u64 = 60_000;
 pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
     let participation = &assessment.participation;
     let has_quorum = quorum.status == "True";
-    if let Some(message) = stalled(assessment).filter(|_| has_quorum) {
+    if has_quorum && let Some(message) = stalled(assessment) {
         let kind = condition::READY;
         let reason = Reason::ConsensusStalled;
         return Finding { kind, status: "False", reason, message };
     }
 
+    // A gateway is closed if clients are sent to it and none of its pods is ready. Without a quorum
+    // that is only a symptom.
     let closed_gateway =
         assessment.unready.as_ref().filter(|gateway| gateway.is_closed && has_quorum);
+    // Full disks are the cause only if enough validators participate otherwise.
+    let lacks_only_space =
+        participation.participating() >= participation.quorum.q && !has_space(assessment);
     let (status, reason, message) = match (storage_low(assessment), closed_gateway) {
-        (Some(low), _)
-            if participation.participating() >= participation.quorum.q
-                && !has_space(assessment) =>
-        {
-            ("False", Reason::StorageLow, low)
-        }
+        (Some(low), _) if lacks_only_space => ("False", Reason::StorageLow, low),
         (_, Some(gateway)) => ("False", Reason::GatewayNotReady, gateway.message.clone()),
         _ => (quorum.status, quorum.reason, quorum.message.clone()),
     };
@@ -66,6 +66,10 @@ pub(super) fn fenced(
     after: &CretoClusterStatus,
 ) -> Option<Finding> {
     let is_operator_active = assessment.stage == Stage::Bootstrapped && !cluster.spec.paused;
+    if !(cluster.is_being_replaced() && is_operator_active) {
+        return None;
+    }
+
     let command = format!("`kubectl creto restore {} --lost-quorum`", cluster.names.cluster);
     let message = if has_quorum_of_keys(after) {
         format!(
@@ -80,7 +84,7 @@ pub(super) fn fenced(
         )
     };
 
-    (cluster.is_being_replaced() && is_operator_active).then_some(Finding {
+    Some(Finding {
         kind: condition::READY,
         status: "False",
         reason: Reason::ReplacingChain,
@@ -165,16 +169,19 @@ pub(super) fn steady(
     let responded_lately = |member: &&Member| {
         let known = before.members.iter().find(|known| known.name == member.name);
         let last_seen = known.and_then(|known| known.last_seen.as_ref());
+        // `last_seen` is refreshed only once per `LAST_SEEN_STEP`, so it may be that much too old.
         matches!(member.state, MemberState::Unreachable | MemberState::Silent)
             && is_within(last_seen, LAST_SEEN_STEP + QUORUM_GRACE_PERIOD)
     };
     let recent_participants = participation.participating()
         + participation.members.iter().filter(responded_lately).count();
 
-    let is_in_grace_period = quorum.reason == Reason::NodesUnreachable
-        && has(&before.conditions, condition::QUORUM, "True")
-        && is_within(before.agreed_at.as_ref(), QUORUM_GRACE_PERIOD)
-        && recent_participants >= participation.quorum.q;
+    // A loss that is proven gets no grace.
+    let is_only_unreachable = quorum.reason == Reason::NodesUnreachable;
+    let had_quorum_lately = has(&before.conditions, condition::QUORUM, "True")
+        && is_within(before.agreed_at.as_ref(), QUORUM_GRACE_PERIOD);
+    let is_in_grace_period =
+        is_only_unreachable && had_quorum_lately && recent_participants >= participation.quorum.q;
     if !is_in_grace_period {
         return quorum;
     }

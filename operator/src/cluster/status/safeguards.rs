@@ -19,6 +19,8 @@ use cretoai_crds::{CretoClusterStatus, conditions::KEY_NOT_SAVED, safeguards::Ba
 pub(super) fn hold_ready(cluster: &Cluster, assessment: &Assessment, ready: Finding) -> Finding {
     let was_held =
         cluster.condition(condition::READY).is_some_and(|before| before.reason == KEY_NOT_SAVED);
+    // After the key is saved, the gateway's template still refuses writes, and then its new pods
+    // are not ready yet.
     let is_releasing =
         assessment.gateway_holds_writes || (was_held && assessment.unready.is_some());
     let message = if cluster.holds_writes() {
@@ -30,7 +32,8 @@ pub(super) fn hold_ready(cluster: &Cluster, assessment: &Assessment, ready: Find
         return ready;
     };
 
-    // The command needs no gateway, so a person can run it while that starts.
+    // Any other cause of unreadiness comes first, except a gateway that is still starting: the
+    // command that saves the key needs no gateway, so a person can run it meanwhile.
     let is_starting = ready.reason == Reason::GatewayNotReady && cluster.holds_writes();
     if ready.status != "True" && !is_starting {
         return ready;
@@ -51,8 +54,11 @@ pub(super) fn report_undecided(cluster: &Cluster, degraded: Finding) -> Finding 
 }
 
 /// Records which backup key is in use, and enables encryption with a pending key once it is saved.
+/// A generated key is pending, and not used, while no recovery file has it.
 pub(super) fn note_key(cluster: &Cluster, outcome: &Outcome<'_>, status: &mut CretoClusterStatus) {
     let recovery_file = find(&status.conditions, condition::RECOVERY_FILE);
+    // An outdated recovery file may still have the key. Only a result for this generation of the
+    // spec counts, and Unknown means that the check has failed.
     let is_saved = recovery_file.is_some_and(|found| {
         found.observed_generation == Some(cluster.generation)
             && found.status != "Unknown"

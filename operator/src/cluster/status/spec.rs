@@ -102,6 +102,32 @@ fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Rea
     warnings
 }
 
+/// Returns warnings about settings that may open the gateway, which serves clients, to strangers.
+fn gateway_warnings(cluster: &Cluster, assessment: &Assessment) -> Vec<(Reason, String)> {
+    let mut warnings = Vec::new();
+    let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
+
+    // While no gateway reports, the previous warning is kept.
+    let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
+    if assessment.gateway_warnings.map_or(was_shared, |count| count > 0) {
+        let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
+                       issuer; the gateway's log names it; require a claim that identifies you, or \
+                       set allow_any_subject = true";
+        warnings.push((Reason::SharedIssuer, message.to_owned()));
+    }
+
+    if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
+        let message = format!(
+            "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \
+             a new one is internal, but one that Service {} already had may be \
+             public; check it, and set loadBalancerClass",
+            cluster.names.api()
+        );
+        warnings.push((Reason::LoadBalancerClassMissing, message));
+    }
+    warnings
+}
+
 /// Returns the condition ConfigWarning. `status` is the new status without its conditions.
 ///
 /// The restore's warning hides all others but the reminder of a tail. Otherwise the message joins
@@ -113,7 +139,6 @@ pub(super) fn warning(
     status: &CretoClusterStatus,
 ) -> Finding {
     let mut warnings = Vec::new();
-    let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
     let reminder = tail_reminder(cluster, assessment);
 
     // A verified backup proves that the destination is writable.
@@ -139,26 +164,11 @@ pub(super) fn warning(
         (Reason::StorageClassMissing, message)
     }));
 
-    // While no gateway reports, the previous warning is kept.
-    let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
-    if assessment.gateway_warnings.map_or(was_shared, |count| count > 0) {
-        let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
-                       issuer; the gateway's log names it; require a claim that identifies you, or \
-                       set allow_any_subject = true";
-        warnings.push((Reason::SharedIssuer, message.to_owned()));
-    }
+    warnings.extend(gateway_warnings(cluster, assessment));
 
-    if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
-        let message = format!(
-            "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \
-             a new one is internal, but one that Service {} already had may be \
-             public; check it, and set loadBalancerClass",
-            cluster.names.api()
-        );
-        warnings.push((Reason::LoadBalancerClassMissing, message));
-    }
-
-    if let Some(restored) = status.restored.as_ref().filter(|_| cluster.spec.bootstrap.is_some()) {
+    if cluster.spec.bootstrap.is_some()
+        && let Some(restored) = &status.restored
+    {
         let message = format!(
             "the chain was restored to sequence {} ({}), without any later payload; remove \
              spec.bootstrap, from the manifest too, or it restores that point again if the volumes \
@@ -169,6 +179,8 @@ pub(super) fn warning(
     }
 
     warnings.extend(failover_warnings(cluster, status));
+    // Owners are organizations that share a chain. The warning ends once the spec states
+    // `spec.api`, if only to disable it.
     if cluster.spec.owners().is_some() && cluster.portable_spec.api.is_none() {
         let message = "a chain of several owners has no gateway, so every pod of this namespace may \
                        read and write it, in the clear; set spec.api.disabled to true to accept that";

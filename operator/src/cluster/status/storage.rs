@@ -47,7 +47,10 @@ pub(super) fn search(reports: &[Reported]) -> Option<Finding> {
 
 /// Returns the condition HistoryComplete, once a validator has reported.
 pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
-    members.iter().find_map(|member| member.sequence)?;
+    let has_report = members.iter().any(|member| member.sequence.is_some());
+    if !has_report {
+        return None;
+    }
 
     let progress =
         |member: &MemberStatus| Some(format!("{} ({}%)", member.name, member.backfill_percent?));
@@ -56,21 +59,22 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     // A node that is still joining may be empty, and has yet to report whether it will copy.
     let is_joining =
         |member: &&MemberStatus| ["Waiting", "Learner", "Foreign"].contains(&&*member.role);
-    let joining = members.iter().find(is_joining).filter(|_| copying.is_empty());
 
-    Some(if let Some(member) = joining {
-        ("Unknown", "Joining", format!("{} has not joined yet", member.name))
-    } else if let Some(missing) = missing_records(members).filter(|_| copying.is_empty()) {
-        ("False", "RecordsMissing", missing)
-    } else if copying.is_empty() {
-        ("True", "AsExpected", "no validator is copying older records".to_owned())
-    } else {
+    Some(if !copying.is_empty() {
         ("False", "Backfilling", format!("copying older records: {}", copying.join(", ")))
+    } else if let Some(member) = members.iter().find(is_joining) {
+        ("Unknown", "Joining", format!("{} has not joined yet", member.name))
+    } else if let Some(missing) = missing_records(members) {
+        ("False", "RecordsMissing", missing)
+    } else {
+        ("True", "AsExpected", "no validator is copying older records".to_owned())
     })
 }
 
-/// Names the validators whose backfill gave up records. Nothing is missing if no validator has
-/// them, and one lacks them on purpose: it has pruned them, or was restored without them.
+/// Names the validators whose backfill gave up on records that they should have.
+///
+/// They should reach back as far as any validator that has not given up, or to sequence 1 if all
+/// have. Older records are absent on purpose: they were pruned, or left out by a restore.
 fn missing_records(members: &[MemberStatus]) -> Option<String> {
     let is_truncated = |member: &&MemberStatus| member.history_truncated == Some(true);
     let expected_first = members
@@ -91,7 +95,11 @@ fn missing_records(members: &[MemberStatus]) -> Option<String> {
 
 /// Returns the condition VolumesFilling, once a node has a forecast.
 pub(super) fn filling(cluster: &Cluster, reports: &[Reported]) -> Option<Finding> {
-    reports.iter().find_map(|report| report.growth_bytes_per_day)?;
+    let has_forecast = reports.iter().any(|report| report.growth_bytes_per_day.is_some());
+    if !has_forecast {
+        return None;
+    }
+
     let days = reports.iter().filter_map(|report| report.days_until_full).min();
     let Some(days) = days.filter(|days| *days <= WARNING_DAYS) else {
         return Some((

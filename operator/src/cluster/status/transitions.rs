@@ -7,6 +7,29 @@ use super::{Reason, condition, find};
 use crate::cluster::{apply::Notice, plan::Assessment};
 use cretoai_crds::CretoClusterStatus;
 
+/// The values of `Notice::warning`, which is the type of an Event.
+const WARNING: bool = true;
+const NORMAL: bool = false;
+
+/// The reasons that are published when they first appear in their condition, with the Event's type.
+const ANNOUNCED_REASONS: [(&str, Reason, bool); 15] = [
+    (condition::HOSTS, Reason::HostLost, WARNING),
+    (condition::EARLIER_LEDGER, Reason::LedgerFound, WARNING),
+    (condition::CONFIG_WARNING, Reason::SpecNotOwned, WARNING),
+    (condition::CONFIG_WARNING, Reason::StorageClassMissing, WARNING),
+    (condition::DEGRADED, Reason::ForeignPods, WARNING),
+    (condition::DEGRADED, Reason::RestoreFailed, WARNING),
+    (condition::CONFIG_WARNING, Reason::BootstrapLeft, WARNING),
+    (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, WARNING),
+    (condition::CONFIG_WARNING, Reason::SharedIssuer, WARNING),
+    (condition::CONFIG_WARNING, Reason::RolledBack, WARNING),
+    (condition::CONFIG_WARNING, Reason::ShortRestore, WARNING),
+    (condition::CONFIG_WARNING, Reason::DestinationUnwritable, WARNING),
+    (condition::CONFIG_WARNING, Reason::DestinationUntested, WARNING),
+    (condition::CONFIG_WARNING, Reason::TailPending, WARNING),
+    (condition::HIBERNATED, Reason::Hibernated, NORMAL),
+];
+
 /// Returns an Event for each change from `before` to `after` that people should know about.
 ///
 /// `uid` is that of the CretoCluster. `assessment` is absent if the reconcile has no plan.
@@ -17,32 +40,13 @@ pub fn transitions(
     after: &CretoClusterStatus,
     assessment: Option<&Assessment>,
 ) -> Vec<Notice> {
-    let read = |status: &CretoClusterStatus, kind: &str| {
-        find(&status.conditions, kind).map(|condition| {
-            (condition.status.clone(), condition.reason.clone(), condition.message.clone())
-        })
-    };
-    let observed =
-        |reason, note, warning| Notice { reason, action: "Observe", note, warning, related: None };
     let mut notices = Vec::new();
+    notices.extend(quorum_change(before, after));
 
-    let old = read(before, condition::QUORUM);
-    let new = read(after, condition::QUORUM);
-    let before_status = old.as_ref().map_or("", |(status, ..)| status.as_str());
-    if let Some((after_status, reason, message)) = &new {
-        let note = message.clone();
-        // An Unknown quorum is no loss, and neither is a chain that is not bootstrapped yet.
-        let is_lost = after_status == "False" && reason == Reason::QuorumLost.as_str();
-        match (before_status, after_status.as_str()) {
-            ("True" | "Unknown", _) if is_lost => notices.push(observed("QuorumLost", note, true)),
-            ("False" | "", "True") => notices.push(observed("QuorumAvailable", note, false)),
-            _ => {}
-        }
-    }
-
+    // A validator is suspected if the chain holds proof that it violated the protocol.
     let new_suspect = after.suspected.iter().any(|name| !before.suspected.contains(name));
-    if let Some((_, _, note)) = read(after, condition::BYZANTINE).filter(|_| new_suspect) {
-        notices.push(observed(Reason::MemberSuspected.as_str(), note, true));
+    if new_suspect && let Some((_, _, note)) = read(after, condition::BYZANTINE) {
+        notices.push(observed(Reason::MemberSuspected.as_str(), note, WARNING));
     }
 
     let unknown_member = |status: &CretoClusterStatus| {
@@ -50,28 +54,11 @@ pub fn transitions(
             .filter(|(_, reason, _)| reason == Reason::MemberUnknown.as_str())
             .map(|(_, _, message)| message)
     };
-    if let Some(note) = unknown_member(after).filter(|_| unknown_member(before).is_none()) {
-        notices.push(observed(Reason::MemberUnknown.as_str(), note, true));
+    if let (None, Some(note)) = (unknown_member(before), unknown_member(after)) {
+        notices.push(observed(Reason::MemberUnknown.as_str(), note, WARNING));
     }
 
-    // These reasons are published when they first appear in their condition.
-    for (kind, reason, warning) in [
-        (condition::HOSTS, Reason::HostLost, true),
-        (condition::EARLIER_LEDGER, Reason::LedgerFound, true),
-        (condition::CONFIG_WARNING, Reason::SpecNotOwned, true),
-        (condition::CONFIG_WARNING, Reason::StorageClassMissing, true),
-        (condition::DEGRADED, Reason::ForeignPods, true),
-        (condition::DEGRADED, Reason::RestoreFailed, true),
-        (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),
-        (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, true),
-        (condition::CONFIG_WARNING, Reason::SharedIssuer, true),
-        (condition::CONFIG_WARNING, Reason::RolledBack, true),
-        (condition::CONFIG_WARNING, Reason::ShortRestore, true),
-        (condition::CONFIG_WARNING, Reason::DestinationUnwritable, true),
-        (condition::CONFIG_WARNING, Reason::DestinationUntested, true),
-        (condition::CONFIG_WARNING, Reason::TailPending, true),
-        (condition::HIBERNATED, Reason::Hibernated, false),
-    ] {
+    for (kind, reason, warning) in ANNOUNCED_REASONS {
         let with_reason =
             |status| read(status, kind).filter(|(_, found, _)| found == reason.as_str());
         if let (None, Some((_, _, note))) = (with_reason(before), with_reason(after)) {
@@ -79,49 +66,92 @@ pub fn transitions(
         }
     }
 
+    // A chain is superseded by one that was restored from its backups.
     let superseded =
         |status| read(status, condition::SUPERSEDED).filter(|(value, ..)| value == "True");
     if let (None, Some((_, _, note))) = (superseded(before), superseded(after)) {
-        notices.push(observed(condition::SUPERSEDED, note, true));
+        notices.push(observed(condition::SUPERSEDED, note, WARNING));
     }
 
-    // An error that no retry fixes is published when Degraded first reports it.
-    if let Some(error) = assessment.and_then(Assessment::terminal_error) {
-        let is_reported = |status: &CretoClusterStatus| {
-            read(status, condition::DEGRADED)
-                .is_some_and(|(_, reason, _)| reason == error.reason.as_str())
-        };
-        if is_reported(after) && !is_reported(before) {
-            notices.push(Notice {
-                reason: error.reason.as_str(),
-                action: "Refuse",
-                note: error.message.clone(),
-                warning: true,
-                related: None,
-            });
-        }
-    }
-
-    // This CretoCluster has taken over a chain that another one bootstrapped.
-    let adopted =
-        assessment.and_then(|assessment| assessment.identity.as_ref()).filter(|identity| {
-            !before.bootstrapped && after.bootstrapped && identity.cluster_uid != uid
-        });
-    if let Some((identity, genesis)) =
-        adopted.and_then(|identity| Some((identity, identity.genesis.as_ref()?)))
-    {
-        let note = format!(
-            "the cluster runs chain {}, bootstrapped by CretoCluster {}",
-            genesis.genesis.chain_id(),
-            identity.cluster_uid
-        );
-        notices.push(Notice {
-            reason: "ChainAdopted",
-            action: "Adopt",
-            note,
-            warning: false,
-            related: None,
-        });
+    if let Some(assessment) = assessment {
+        notices.extend(new_terminal_error(before, after, assessment));
+        notices.extend(adoption(uid, before, after, assessment));
     }
     notices
+}
+
+/// Returns the status, reason and message of the condition `kind`.
+fn read(status: &CretoClusterStatus, kind: &str) -> Option<(String, String, String)> {
+    let found = find(&status.conditions, kind)?;
+    Some((found.status.clone(), found.reason.clone(), found.message.clone()))
+}
+
+/// Returns an Event about something that the operator has seen, rather than done.
+fn observed(reason: &'static str, note: String, warning: bool) -> Notice {
+    Notice { reason, action: "Observe", note, warning, related: None }
+}
+
+/// Returns an Event if the chain has lost or gained the quorum that it needs to finalize records.
+fn quorum_change(before: &CretoClusterStatus, after: &CretoClusterStatus) -> Option<Notice> {
+    let old = find(&before.conditions, condition::QUORUM);
+    let new = find(&after.conditions, condition::QUORUM)?;
+
+    // An Unknown quorum is no loss, and neither is a chain that is not bootstrapped yet.
+    let is_lost = new.status == "False" && new.reason == Reason::QuorumLost.as_str();
+    match (old.map_or("", |old| old.status.as_str()), new.status.as_str()) {
+        ("True" | "Unknown", _) if is_lost => {
+            Some(observed("QuorumLost", new.message.clone(), WARNING))
+        }
+        ("False" | "", "True") => Some(observed("QuorumAvailable", new.message.clone(), NORMAL)),
+        _ => None,
+    }
+}
+
+/// Returns an Event for an error that no retry fixes, when Degraded first reports it.
+fn new_terminal_error(
+    before: &CretoClusterStatus,
+    after: &CretoClusterStatus,
+    assessment: &Assessment,
+) -> Option<Notice> {
+    let error = assessment.terminal_error()?;
+    let is_reported = |status: &CretoClusterStatus| {
+        read(status, condition::DEGRADED)
+            .is_some_and(|(_, reason, _)| reason == error.reason.as_str())
+    };
+    if !is_reported(after) || is_reported(before) {
+        return None;
+    }
+
+    Some(Notice {
+        reason: error.reason.as_str(),
+        action: "Refuse",
+        note: error.message.clone(),
+        warning: true,
+        related: None,
+    })
+}
+
+/// Returns an Event if the CretoCluster `uid` has just taken over a chain that another one
+/// bootstrapped.
+fn adoption(
+    uid: &str,
+    before: &CretoClusterStatus,
+    after: &CretoClusterStatus,
+    assessment: &Assessment,
+) -> Option<Notice> {
+    let identity = assessment.identity.as_ref()?;
+    let has_gained_chain = !before.bootstrapped && after.bootstrapped;
+    let is_from_another_cluster = identity.cluster_uid != uid;
+    if !(has_gained_chain && is_from_another_cluster) {
+        return None;
+    }
+
+    // The genesis is the signed file that starts the chain.
+    let genesis = identity.genesis.as_ref()?;
+    let note = format!(
+        "the cluster runs chain {}, bootstrapped by CretoCluster {}",
+        genesis.genesis.chain_id(),
+        identity.cluster_uid
+    );
+    Some(Notice { reason: "ChainAdopted", action: "Adopt", note, warning: false, related: None })
 }

@@ -77,8 +77,10 @@ fn archivers(
 ) -> ArchiverObservation {
     // If the pods could not be listed, the plan reports that error.
     let mut pods = snapshot.pods(&selector(&cluster.names, "archiver")).unwrap_or_default();
-    // A pod with outdated Secrets must not hide that its successor fails.
-    let inputs = outcome.assessment.archiver_inputs.as_ref().filter(|_| !cluster.spec.paused);
+    // A pod with outdated Secrets must not hide that its replacement fails, so pods are filtered by
+    // `inputs`, the digest of the current Secrets. A paused cluster replaces no pod.
+    let inputs =
+        if cluster.spec.paused { None } else { outcome.assessment.archiver_inputs.as_ref() };
     pods.retain(|pod| {
         pod.metadata.deletion_timestamp.is_none()
             && (inputs.is_none() || pod.annotations().get(INPUTS) == inputs)
@@ -113,6 +115,8 @@ fn archivers(
             }
         }
 
+        // Anchors are hashes of the chain that witnesses cosign. None is signed while a further
+        // earlier destination may have a longer log of them, so no report counts until then.
         if let Ok(report) = snapshot.report(pod, ANCHORS_STATUS_PATH)
             && !destinations::has_later_source(known_destinations, backup)
         {
@@ -125,8 +129,9 @@ fn archivers(
 /// Returns the condition HistoryAvailable. It stays until a reader that was switched off is gone.
 fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Option<Finding> {
     let is_desired = cluster.continuous()?.history.is_some();
-    if !is_desired {
-        cluster.condition(condition::HISTORY)?;
+    let was_reported = cluster.condition(condition::HISTORY).is_some();
+    if !is_desired && !was_reported {
+        return None;
     }
 
     let pods = snapshot.pods(&selector(&cluster.names, "history"));

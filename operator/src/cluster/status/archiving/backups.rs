@@ -67,7 +67,7 @@ impl Health {
     }
 }
 
-/// Returns the time after which the backup that is `due` is late, and cause it is not verified yet.
+/// Returns the time after which the backup that is `due` is late, and why it is not verified yet.
 ///
 /// `unfinished` is the oldest CretoBackup that has neither completed nor failed.
 fn lateness(due: &NextBackup, unfinished: Option<&CretoBackup>) -> (Timestamp, String) {
@@ -99,7 +99,7 @@ fn lateness(due: &NextBackup, unfinished: Option<&CretoBackup>) -> (Timestamp, S
     (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), cause)
 }
 
-/// Returns cause the API server rejects an object of this backup, while the backup waits for it.
+/// Returns why the API server rejects an object of this backup, while the backup waits for it.
 pub(in crate::cluster::status) fn rejection(backup: &CretoBackup) -> Option<Rejection> {
     let Rejection { reason, message } = Rejection::reported(&backup.status.as_ref()?.conditions)?;
     let message = format!("backup {}: {message}", backup.metadata.name.as_ref()?);
@@ -118,6 +118,7 @@ pub fn evaluate(
 ) -> Health {
     let last = newest_verified(spec, chain_id, backups);
     let Some(spec) = spec else { return Health { last, finding: None, deadline: None } };
+    // Backups of an earlier chain with the same name are foreign, and do not count.
     let ours = || backups.iter().filter(|backup| !is_foreign(backup, chain_id));
 
     // A failure counts only until a later backup is verified.
@@ -135,6 +136,9 @@ pub fn evaluate(
         || format!("{} has no verified backup", spec.destination.location()),
         |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
+
+    // The newest verification also reports on older objects in the bucket: whether their periodic
+    // re-read is overdue, and whether records are missing.
     let last_name = last.as_ref().map(|last| &last.name);
     let newest = ours().find(|backup| backup.metadata.name.as_ref() == last_name);
     let newest = newest.and_then(|backup| backup.status.as_ref());
@@ -165,6 +169,7 @@ pub fn evaluate(
         let message = format!("backup {name} is verified up to sequence {sequence}{period}");
         ("True", "BackupVerified", message)
     } else if let Some(LastBackup { name, .. }) = newest_verified(None, chain_id, backups) {
+        // Without a spec, `newest_verified` accepts a backup in any destination.
         let cause = format!(
             "{last_verified_note}, and {name} is in an earlier destination; create a backup"
         );

@@ -100,73 +100,33 @@ impl Lag {
         reports.retain(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id));
         let best = reports.iter().min_by_key(|report| report.lag_seconds.unwrap_or(u32::MAX));
 
-        // The archiver's own figure is not enough. While the archive lacks a sequence that the
-        // validators have reached, the lag counts at least from when the operator first saw that.
         let mut pending = before.and_then(|before| before.pending);
-        if let Some((sequence, lag)) =
-            best.and_then(|report| report.sequence.zip(report.lag_seconds))
-        {
-            let sequence = i64::try_from(sequence).unwrap_or(i64::MAX);
-            let reached = cluster.status.sequence.map(|reached| (reached, now));
-            pending = [pending, reached]
-                .into_iter()
-                .flatten()
-                .find(|(final_sequence, _)| *final_sequence > sequence);
-
-            let reported_until =
-                now.checked_sub(SignedDuration::from_secs(lag.into())).unwrap_or(now);
-            let until =
-                pending.map_or(reported_until, |(_, first_seen)| reported_until.min(first_seen));
-            status.sequence = Some(sequence);
-            status.archived_until = Timestamp::from_second(until.as_second()).ok().map(Time);
+        if let Some(report) = best {
+            update_archived_until(&mut status, &mut pending, report, cluster.status.sequence, now);
         }
         let until = status.archived_until.as_ref().map(|time| time.0.as_second());
         status.lag_seconds = until.map(|until| now.as_second() - until);
 
         let limit = i64::from(spec.max_lag_seconds);
         let cause = best.and_then(|report| report.error.clone()).or(observed.cause);
-        let state = match (status.sequence, &status.archived_until) {
-            (Some(sequence), Some(until)) => {
-                format!("records are archived up to sequence {sequence}, as of {}", until.0)
-            }
-            _ => format!("nothing is archived in {} yet", status.place),
-        };
-        let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
 
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
-        status.problems =
-            best.filter(|_| !is_stopped).map(|report| report.problems.clone()).unwrap_or_default();
-        // A silent archiver has not emptied the trash, so its last report is kept.
+        status.problems = match best {
+            Some(report) if !is_stopped => report.problems.clone(),
+            _ => Vec::new(),
+        };
+        // These facts about expired records stay true while no archiver reports, so they are kept.
         if let Some(report) = best {
             status.trash.clone_from(&report.trash);
             status.oldest_record.clone_from(&report.oldest_record);
             status.first_expiry.clone_from(&report.first_expiry);
         }
-        let state = match &status.first_expiry {
-            Some(time) => format!("{state}; the first records expire from {} on", time.0),
-            None => state,
-        };
 
-        // An error with a problem code makes the condition False at once. Any other error does so
-        // only if the lag exceeds its limit or is unknown.
-        let finding = match (status.lag_seconds, cause) {
-            _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
-            (_, Some(cause)) if !status.problems.is_empty() => {
-                ("False", "ArchivingFailed", format!("{cause}; {state}"))
-            }
-            (Some(lag), Some(cause)) if lag <= limit => {
-                ("True", "Archiving", format!("{state}; {cause}"))
-            }
-            (Some(lag), None) if lag <= limit => ("True", "Archiving", state),
-            (_, Some(cause)) if best.is_some() => {
-                ("False", "ArchivingFailed", format!("{cause}; {state}"))
-            }
-            (_, Some(cause)) => ("False", "ArchiverUnavailable", format!("{cause}; {state}")),
-            (None, None) => ("Unknown", "Starting", state),
-            (Some(_), None) if best.is_some() => ("False", "ArchiveLagging", state),
-            (Some(_), None) => {
-                ("False", "ArchiverUnavailable", format!("no archiver pod runs; {state}"))
-            }
+        let state = describe(&status, observed.note);
+        let finding = if is_stopped {
+            ("Unknown", "NotRunning", format!("no chain runs; {state}"))
+        } else {
+            running_finding(&status, best, cause, limit, state)
         };
 
         let witnessed =
@@ -183,7 +143,10 @@ impl Lag {
     }
 
     /// Reports that the earlier destination at `location` is still needed, because its history has
-    /// not been copied yet. A rollback or a lagging archive keeps its reason.
+    /// not been copied yet.
+    ///
+    /// Two problems take precedence. After a rollback, when most validators lack an archived
+    /// record, nothing is changed. An archive that lags keeps its reason, and gains the message.
     pub(crate) fn await_history(&mut self, location: &str) {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
@@ -240,6 +203,83 @@ impl Lag {
     /// Returns ContinuousArchiving, Witnessed and HistoryAvailable, in that order.
     pub(in crate::cluster::status) fn findings(&self) -> [Option<&Finding>; 3] {
         [Some(&self.finding), self.witnessed.as_ref(), self.history.as_ref()]
+    }
+}
+
+/// Updates the archived sequence and `archivedUntil` from `report`, if it has these figures.
+///
+/// The archiver's own lag is not enough. While the archive lacks a sequence that the validators
+/// have reached, the lag counts at least from when the operator first saw that. `pending` carries
+/// that sequence and time from check to check. `chain_sequence` is the validators' newest one.
+fn update_archived_until(
+    status: &mut ArchiveStatus,
+    pending: &mut Option<(i64, Timestamp)>,
+    report: &Report,
+    chain_sequence: Option<i64>,
+    now: Timestamp,
+) {
+    let Some((sequence, lag)) = report.sequence.zip(report.lag_seconds) else { return };
+    let sequence = i64::try_from(sequence).unwrap_or(i64::MAX);
+
+    // The earlier entry stays until the archive has its sequence. Then the newest one follows.
+    let reached = chain_sequence.map(|reached| (reached, now));
+    let unarchived = [*pending, reached]
+        .into_iter()
+        .flatten()
+        .find(|(final_sequence, _)| *final_sequence > sequence);
+    *pending = unarchived;
+
+    let reported_until = now.checked_sub(SignedDuration::from_secs(lag.into())).unwrap_or(now);
+    let until = unarchived.map_or(reported_until, |(_, first_seen)| reported_until.min(first_seen));
+    status.sequence = Some(sequence);
+    status.archived_until = Timestamp::from_second(until.as_second()).ok().map(Time);
+}
+
+/// Returns the part of the condition's message that says how far the archive reaches.
+fn describe(status: &ArchiveStatus, note: Option<String>) -> String {
+    let state = match (status.sequence, &status.archived_until) {
+        (Some(sequence), Some(until)) => {
+            format!("records are archived up to sequence {sequence}, as of {}", until.0)
+        }
+        _ => format!("nothing is archived in {} yet", status.place),
+    };
+    let state = note.map_or(state.clone(), |note| format!("{state}; {note}"));
+
+    match &status.first_expiry {
+        Some(time) => format!("{state}; the first records expire from {} on", time.0),
+        None => state,
+    }
+}
+
+/// Returns ContinuousArchiving while the chain runs. `best` is the report with the least lag, and
+/// is absent if no archiver has responded. `cause` is an error of the archiver or of its pod.
+///
+/// An error with a problem code makes the condition False at once. Any other error does so only if
+/// the lag exceeds `limit`, in seconds, or is unknown.
+fn running_finding(
+    status: &ArchiveStatus,
+    best: Option<&Report>,
+    cause: Option<String>,
+    limit: i64,
+    state: String,
+) -> Finding {
+    match (status.lag_seconds, cause) {
+        (_, Some(cause)) if !status.problems.is_empty() => {
+            ("False", "ArchivingFailed", format!("{cause}; {state}"))
+        }
+        (Some(lag), Some(cause)) if lag <= limit => {
+            ("True", "Archiving", format!("{state}; {cause}"))
+        }
+        (Some(lag), None) if lag <= limit => ("True", "Archiving", state),
+        (_, Some(cause)) if best.is_some() => {
+            ("False", "ArchivingFailed", format!("{cause}; {state}"))
+        }
+        (_, Some(cause)) => ("False", "ArchiverUnavailable", format!("{cause}; {state}")),
+        (None, None) => ("Unknown", "Starting", state),
+        (Some(_), None) if best.is_some() => ("False", "ArchiveLagging", state),
+        (Some(_), None) => {
+            ("False", "ArchiverUnavailable", format!("no archiver pod runs; {state}"))
+        }
     }
 }
 

@@ -38,8 +38,10 @@ pub(crate) fn assess(
     };
 
     let next = cron_job.and_then(|job| schedule::due(job, since)).filter(|at| !is_excused(*at));
-    let due =
-        next.map(|at| NextBackup { at, cause: cause(cluster, runs, since).filter(|_| now > at) });
+    let due = next.map(|at| {
+        let is_missing = now > at;
+        NextBackup { at, cause: if is_missing { cause(cluster, runs, since) } else { None } }
+    });
     evaluate(spec, chain_id, backups, due.as_ref(), now)
 }
 

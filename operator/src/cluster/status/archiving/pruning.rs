@@ -46,7 +46,8 @@ pub(in crate::cluster::status) fn finding(
 fn evaluate(nodes: &[(String, PruningStatus)]) -> Finding {
     let blocked: Vec<&str> =
         nodes.iter().filter(|(_, node)| node.blocked).map(|(name, _)| name.as_str()).collect();
-    // The archiver's watermark may count although that of an older backup is refused.
+    // A node refuses a watermark from a destination that lacks its history. It may refuse that of
+    // an older backup and accept the archiver's, so only nodes without any watermark count here.
     let unarchived = nodes.iter().map(|(_, node)| node).filter(|node| node.archived.is_none());
 
     if PruningStatus::refusal(unarchived).is_some() {

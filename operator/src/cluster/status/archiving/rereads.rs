@@ -17,11 +17,13 @@ use k8s_openapi::jiff::Timestamp;
 /// The scheduled times that are averaged. They cover whole weeks of a schedule for working days.
 const SAMPLED_RUNS: u32 = 35;
 const DAY_SECONDS: u64 = 86_400;
+const MIB: i64 = 1 << 20;
 
 /// Returns a message if the user has set a period, and a verification has left `unread` bytes
 /// overdue.
 pub(crate) fn overdue(spec: &Backup, unread: Option<i64>) -> Option<String> {
-    let unread = bytes(unread.filter(|_| spec.reread_within_days.is_some())?);
+    let (Some(unread), Some(_)) = (unread, spec.reread_within_days) else { return None };
+    let unread = bytes(unread);
     Some(format!(
         "{unread} of older objects were not re-read within spec.backup.rereadWithinDays; raise \
          that or rereadLimitMb"
@@ -34,8 +36,13 @@ pub(in crate::cluster::status) fn stretched(
     spec: &Backup,
     status: &CretoBackupStatus,
 ) -> Option<String> {
-    let unread = status.reread_overdue_bytes.filter(|_| spec.reread_within_days.is_none())?;
-    let limit = i64::from(spec.reread_limit_mb.unwrap_or(REREAD_LIMIT_MB)).max(1) << 20;
+    // A period that the user has set is not stretched, but reported by `overdue`.
+    if spec.reread_within_days.is_some() {
+        return None;
+    }
+
+    let unread = status.reread_overdue_bytes?;
+    let limit = i64::from(spec.reread_limit_mb.unwrap_or(REREAD_LIMIT_MB)).max(1) * MIB;
     // The size of a backup leaves out the records that only earlier chains have.
     let size = status.size_bytes.unwrap_or_default().max(unread.saturating_add(limit));
     let runs = size.unsigned_abs().div_ceil(limit.unsigned_abs());
