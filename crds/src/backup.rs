@@ -112,7 +112,9 @@ impl Backup {
     pub fn take_over_anchors(&mut self, from: Option<String>) -> bool {
         let anchoring =
             self.continuous.as_mut().and_then(|continuous| continuous.anchoring.as_mut());
-        anchoring.map(|anchoring| anchoring.take_over_from = from).is_some()
+        let Some(anchoring) = anchoring else { return false };
+        anchoring.take_over_from = from;
+        true
     }
 
     /// Returns the name of the Secret with every backup key that the operator has seen.
@@ -332,11 +334,11 @@ impl Retention {
     #[must_use]
     pub fn max_hours(&self) -> Option<u32> {
         let age = self.max_age.as_deref()?;
-        let (number, factor) = match age.strip_suffix('d') {
+        let (number, hours_per_unit) = match age.strip_suffix('d') {
             Some(days) => (days, 24),
             None => (age.strip_suffix('h')?, 1),
         };
-        number.parse::<u32>().ok()?.checked_mul(factor)
+        number.parse::<u32>().ok()?.checked_mul(hours_per_unit)
     }
 }
 

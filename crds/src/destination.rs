@@ -235,6 +235,7 @@ impl Destination {
     #[must_use]
     pub fn location(&self) -> String {
         let Store { bucket, prefix, endpoint, .. } = self.store();
+        // The parts are joined by slashes below, which completes `s3:/` to `s3://`.
         let (server, name) = match (&self.s3, &self.azure, &self.gcs) {
             (None, Some(azure), _) => (format!("az://{}", azure.account), &azure.container),
             (None, None, Some(gcs)) => ("gs:/".to_owned(), &gcs.bucket),

@@ -5,7 +5,7 @@
 //! it wrote would turn the removal of a client from the manifest into a no-op.
 
 use crate::{CretoCluster, PROTOCOL_VERSION, recovery_file};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry, Time};
 use serde_json::{Map, Value, json};
 
 /// The manager of a restore's request. Flux reverts the fields of managers named `kubectl*`.
@@ -20,6 +20,8 @@ pub fn owns(entry: &ManagedFieldsEntry, pointer: &str) -> bool {
 }
 
 /// Returns true if a restore created the resource, and still owns its spec.
+///
+/// In `fieldsV1`, `f:NAME` is a field, `k:KEY` is an item of a list, and `.` is the object itself.
 #[must_use]
 pub fn is_restorer(entry: &ManagedFieldsEntry) -> bool {
     matches!(entry.manager.as_deref(), Some(RESTORE_MANAGER | UNNAMED_MANAGER))
@@ -50,8 +52,11 @@ pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFields
 #[must_use]
 pub fn fault(cluster: &CretoCluster) -> Option<String> {
     let entries = cluster.metadata.managed_fields.as_deref()?;
-    // Client-side apply and Helm 3 replace lists whoever owns them.
-    manifest_manager(entries).filter(|entry| is_apply(entry))?;
+    // Only server-side apply has this problem. Client-side apply and Helm 3 replace lists whoever
+    // owns them.
+    if !manifest_manager(entries).is_some_and(is_apply) {
+        return None;
+    }
 
     if entries.iter().any(is_restorer) {
         return Some(format!(
@@ -61,6 +66,7 @@ pub fn fault(cluster: &CretoCluster) -> Option<String> {
         ));
     }
 
+    // No apply removes a client that no manager owns.
     let clients = cluster.spec.api.as_ref()?.clients.iter().flatten();
     let is_unowned = |name: &&str| {
         let pointer = format!("/f:spec/f:api/f:clients/k:{}", json!({ "name": name }));
@@ -134,12 +140,15 @@ pub fn release(
     let mut inherited = json!({});
     let mut time = None;
     for entry in entries {
-        let Some(FieldsV1(mut fields)) = entry.fields_v1.clone().filter(|_| is_released(entry))
-        else {
-            result.push(entry.clone());
-            continue;
+        let mut fields = match &entry.fields_v1 {
+            Some(FieldsV1(fields)) if is_released(entry) => fields.clone(),
+            _ => {
+                result.push(entry.clone());
+                continue;
+            }
         };
 
+        // The entry keeps its one-time requests, and the heir inherits the rest of its spec.
         let mut kept = json!({});
         for request in requests.iter().filter_map(|path| take(&mut fields, path)) {
             merge(&mut kept, &request);
@@ -151,22 +160,35 @@ pub fn release(
         }
     }
 
-    if let Some(heir) = heir.filter(|_| inherited != json!({})) {
-        if let Some(FieldsV1(manifest)) = &heir.fields_v1 {
-            drop_defaults(&mut inherited, manifest);
-        }
-
-        let is_heir = |entry: &&mut ManagedFieldsEntry| {
-            (&entry.manager, &entry.operation) == (&heir.manager, &heir.operation)
-                && entry.subresource.is_none()
-        };
-        match result.iter_mut().find(is_heir).and_then(|entry| entry.fields_v1.as_mut()) {
-            Some(own) => merge(&mut own.0, &inherited),
-            None => {
-                let fields_v1 = Some(FieldsV1(inherited));
-                result.push(ManagedFieldsEntry { fields_v1, time, ..heir.clone() });
-            }
-        }
+    if let Some(heir) = heir
+        && inherited != json!({})
+    {
+        add_to_heir(&mut result, heir, inherited, time);
     }
     result
+}
+
+/// Makes `heir` the owner of the `inherited` fields. If `entries` has no entry of that manager for
+/// the resource itself, one is added with `time`.
+fn add_to_heir(
+    entries: &mut Vec<ManagedFieldsEntry>,
+    heir: &ManagedFieldsEntry,
+    mut inherited: Value,
+    time: Option<Time>,
+) {
+    if let Some(FieldsV1(manifest)) = &heir.fields_v1 {
+        drop_defaults(&mut inherited, manifest);
+    }
+
+    let is_heir = |entry: &&mut ManagedFieldsEntry| {
+        (&entry.manager, &entry.operation) == (&heir.manager, &heir.operation)
+            && entry.subresource.is_none()
+    };
+    match entries.iter_mut().find(is_heir).and_then(|entry| entry.fields_v1.as_mut()) {
+        Some(own) => merge(&mut own.0, &inherited),
+        None => {
+            let fields_v1 = Some(FieldsV1(inherited));
+            entries.push(ManagedFieldsEntry { fields_v1, time, ..heir.clone() });
+        }
+    }
 }

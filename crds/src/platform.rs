@@ -81,6 +81,7 @@ impl InheritedMetadata {
     #[must_use]
     pub fn patch(&self, live: &ObjectMeta) -> Option<Value> {
         let old = Self::of(live);
+        // A key that only `old` has becomes null, by which a merge patch removes it.
         let changes = |old: &BTreeMap<String, String>, new: &BTreeMap<String, String>| {
             Value::from_iter(old.keys().chain(new.keys()).map(|key| (key, json!(new.get(key)))))
         };

@@ -25,6 +25,9 @@ pub const NEXT_BACKUP_KEY: &str = "CRETO_BACKUP_NEXT_KEY";
 /// The part of the [`Digests`] that covers the bucket's address and credentials.
 pub const DESTINATION: &str = "spec.backup.destination";
 
+/// The number of hex digits of a hash that a digest keeps.
+const DIGEST_DIGITS: usize = 16;
+
 /// A digest for [`DESTINATION`], and one for each `Secret NAME` and `ConfigMap NAME`.
 pub type Digests = BTreeMap<String, String>;
 
@@ -35,7 +38,8 @@ pub fn original_uid(secret: &Secret) -> Option<&String> {
     metadata.annotations.as_ref().and_then(|all| all.get(ORIGINAL_UID)).or(metadata.uid.as_ref())
 }
 
-/// Returns `secret` as it is once it is saved: a backup key that waited is the one in use.
+/// Returns `secret` as it will be once a recovery file has it: the operator then puts a key that
+/// waits under [`NEXT_BACKUP_KEY`] to use as [`BACKUP_KEY`].
 #[must_use]
 pub fn with_next_key(secret: &Secret) -> Secret {
     let mut secret = secret.clone();
@@ -58,12 +62,14 @@ pub struct References {
 }
 
 impl References {
-    /// Returns the objects that the portable `spec` of `cluster` names, and the generated ones.
+    /// Returns the objects that the [portable](crate::safeguards::Resolved::portable) `spec` of
+    /// `cluster` names, and the generated ones.
     #[must_use]
     pub fn of(cluster: &str, spec: &CretoClusterSpec) -> Self {
         let mut spec = lasting(spec).effective(cluster);
         let mut references = Self::of_bucket(cluster, &spec);
         if let Some(api) = &mut spec.api {
+            // The client list holds the tokens file and the clients, so they are not collected.
             api.tokens = None;
             api.clients = None;
             references.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
@@ -105,6 +111,7 @@ impl References {
         let name = value.as_str().or_else(|| value["name"].as_str()).map(str::to_owned);
         let ends_in = |suffixes: &[&str]| suffixes.iter().any(|suffix| field.ends_with(suffix));
         match value {
+            // The user chooses the keys of these maps, so a suffix means nothing in them.
             _ if ends_in(&["labels", "Labels", "annotations", "nodeSelector"]) => {}
             Value::Array(items) => items.iter().for_each(|item| self.collect(field, item)),
             _ if ends_in(&["Secret", "Secrets", "secretName", "SecretRef", "secretKeyRef"]) => {
@@ -129,6 +136,7 @@ pub fn lasting(spec: &CretoClusterSpec) -> CretoClusterSpec {
     spec.keys.rotation.requested_at = None;
     spec.keys.rotation.pods.clear();
     if let Some(backup) = &mut spec.backup {
+        // Clears `takeOverFrom`, a one-time request.
         backup.take_over_anchors(None);
         backup.standby = None;
     }
@@ -148,7 +156,7 @@ fn bucket_access(backup: &Backup) -> Value {
 
 fn digest(mut value: Value) -> String {
     value.sort_all_objects();
-    blake3::hash(value.to_string().as_bytes()).to_string().chars().take(16).collect()
+    blake3::hash(value.to_string().as_bytes()).to_string().chars().take(DIGEST_DIGITS).collect()
 }
 
 /// Returns the digest for [`DESTINATION`].

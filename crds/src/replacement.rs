@@ -43,6 +43,7 @@ impl Replacement {
 /// They need not reach each other, because the fence may be what keeps them apart.
 #[must_use]
 pub fn has_quorum_of_keys(status: &CretoClusterStatus) -> bool {
+    // Only a validator has a node id. In these three roles it responds, and its key is valid.
     let responding = status.members.iter().filter(|member| {
         member.node_id.is_some() && ["Validator", "CatchingUp", "Isolated"].contains(&&*member.role)
     });

@@ -286,7 +286,9 @@ pub struct MaintenanceWindow {
 }
 
 impl CretoClusterSpec {
-    /// Returns the part of the spec about other owners, if the chain has several.
+    /// Returns `members` if the chain has several owners, each with its own CretoCluster.
+    ///
+    /// `members` without a `chain` only lists this owner's validators outside of Kubernetes.
     #[must_use]
     pub fn owners(&self) -> Option<&Members> {
         self.members.as_ref().filter(|members| members.chain.is_some())
@@ -313,6 +315,9 @@ impl CretoClusterSpec {
 
     /// Returns true if a history reader of this effective spec serves the records in `source`,
     /// which a restore of only the newest records leaves there.
+    ///
+    /// A history reader is a pod that reads the cluster's own backup destination for the gateway.
+    /// So `source` must be that destination, and there must be a gateway.
     #[must_use]
     pub fn reads_history_from(&self, source: &Destination) -> bool {
         let backup = self

@@ -59,7 +59,7 @@ impl Access {
         flags
     }
 
-    /// The `proxy-url` of the selected cluster in the kubeconfig.
+    /// Returns the `proxy-url` of the selected cluster in the kubeconfig.
     fn proxy_url(&self) -> Option<String> {
         let file = self.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from);
         let file = file.ok()?;
@@ -103,7 +103,8 @@ impl Access {
         config.proxy_url = proxy.map(|proxy| proxy.parse::<Uri>()).transpose().map_err(invalid)?;
 
         config.connect_timeout = Some(CONNECT_TIMEOUT);
-        // The library would repeat an eviction that the budget forbids until nobody waits any more.
+        // kube would retry an eviction that the PodDisruptionBudget forbids, until the request
+        // times out. The command has to see that response instead.
         config.default_retry = false;
 
         let namespace = self.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
@@ -138,7 +139,7 @@ impl Scope {
         Self { namespace: namespace.into(), ..self.clone() }
     }
 
-    /// Returns the scope of `-n`, or else `namespace` instead of the context's.
+    /// Returns a scope in `namespace`, unless the user has named another one with `-n`.
     pub fn or_within(&self, namespace: &str) -> Self {
         self.within(self.access.namespace.as_deref().unwrap_or(namespace))
     }
@@ -157,8 +158,10 @@ impl Scope {
         Ok(resolve(&self.cluster(name).await?).effective)
     }
 
-    /// Reads the CretoCluster `name`, with its portable spec. If there is none, the error names
-    /// those that exist.
+    /// Reads the CretoCluster `name`, or fails with the names of those that exist.
+    ///
+    /// Its spec is replaced by the portable one, which also states the settings that only the
+    /// status records, and so means the same in another resource.
     pub async fn cluster(&self, name: &str) -> Result<CretoCluster, Error> {
         let api = self.api::<CretoCluster>();
         let what = format!("reading CretoCluster {name}");
@@ -185,6 +188,8 @@ impl Scope {
             Request::get("/version").body(Body::from(Vec::new())).map_err(kube::Error::HttpError);
         let request = request.map_err(Error::api(what))?;
         let response = limited(what, self.client.send(request)).await?;
+
+        // Only the response's Date header matters. Without one, the local clock has to do.
         let date = response.headers().get(header::DATE).and_then(|date| date.to_str().ok());
         let parse = |date| k8s_openapi::jiff::fmt::rfc2822::parse(date).ok();
         Ok(date.and_then(parse).map_or_else(Timestamp::now, |date| date.timestamp()))

@@ -24,7 +24,7 @@ const FILES: &str = ":0";
 /// The kind of the next word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Completion {
-    /// One of these, each with its description.
+    /// One of these words, each with its description.
     Words(Vec<(String, String)>),
     /// The value of the argument with this id.
     Value(String),
@@ -37,32 +37,39 @@ struct CommandLine {
     completion: Option<Completion>,
 }
 
+/// Finds the option that `word` names, as `--long` or as `-s`, in any of the commands.
 fn find_option<'a>(levels: &[&'a Command], word: &str) -> Option<&'a Arg> {
     let arguments = || levels.iter().flat_map(|command| command.get_arguments());
     match word.strip_prefix("--") {
         Some(long) => arguments().find(|argument| argument.get_long() == Some(long)),
         None => {
             let mut letters = word.strip_prefix('-')?.chars();
-            let (short, rest) = (letters.next()?, letters.next());
-            arguments().find(|argument| rest.is_none() && argument.get_short() == Some(short))
+            let short = letters.next()?;
+            let is_one_letter = letters.next().is_none();
+            arguments().find(|argument| is_one_letter && argument.get_short() == Some(short))
         }
     }
 }
 
+/// Returns the first line of a help text.
 fn describe(text: Option<&clap::builder::StyledStr>) -> String {
     text.map(ToString::to_string).unwrap_or_default().lines().next().unwrap_or_default().into()
 }
 
-/// Reads the words, the last of which is being typed. The command was built, so that each verb has
-/// the flags of all verbs, too.
+/// Parses the words, the last of which is being typed, and decides what that word can be.
+///
+/// Assumes that `root` was built, so that clap has copied the global flags to each verb.
 fn typed(root: &Command, words: &[String]) -> CommandLine {
     let mut typed = CommandLine::default();
+    // The root command, and then the verb once it has been typed.
     let mut levels = vec![root];
-    let mut positions = 0;
+    let mut positional_count = 0;
+    // An option whose value is the next word.
     let mut pending_option: Option<&Arg> = None;
     let Some((last, before)) = words.split_last() else { return typed };
 
     for word in before {
+        let has_verb = levels.len() > 1;
         if let Some(argument) = pending_option.take() {
             typed.options.insert(argument.get_id().to_string(), word.clone());
         } else if word.starts_with('-') {
@@ -79,46 +86,69 @@ fn typed(root: &Command, words: &[String]) -> CommandLine {
                 }
                 _ => {}
             }
-        } else if let Some(verb) = root.find_subcommand(word).filter(|_| levels.len() == 1) {
+        } else if !has_verb && let Some(verb) = root.find_subcommand(word) {
             levels.push(verb);
         } else {
-            positions += 1;
+            positional_count += 1;
         }
     }
 
-    typed.completion = Some(if let Some(argument) = pending_option {
-        let known = argument.get_possible_values();
-        let known =
-            known.iter().map(|word| (word.get_name().to_owned(), describe(word.get_help())));
-        let known: Vec<(String, String)> = known.collect();
-        if known.is_empty() {
-            Completion::Value(argument.get_id().to_string())
-        } else {
-            Completion::Words(known)
-        }
+    typed.completion = Some(if let Some(option) = pending_option {
+        complete_option_value(option)
     } else if last.starts_with('-') {
-        let arguments = levels.last().into_iter().flat_map(|command| command.get_arguments());
-        let offered = arguments.filter(|argument| !argument.is_hide_set()).filter_map(|argument| {
-            Some((format!("--{}", argument.get_long()?), describe(argument.get_help())))
-        });
-        Completion::Words(offered.collect())
+        complete_flag(&levels)
     } else if let [_, verb] = levels.as_slice() {
-        let all: Vec<&Arg> = verb.get_positionals().collect();
-        let many = |argument: &&&Arg| argument.get_num_args().is_some_and(|n| n.max_values() > 1);
-        let argument = all.get(positions).or_else(|| all.last().filter(many));
-        match argument {
-            Some(argument) => Completion::Value(argument.get_id().to_string()),
-            None => Completion::Words(Vec::new()),
-        }
+        complete_positional(verb, positional_count)
     } else {
-        let verbs = root.get_subcommands().filter(|verb| !verb.is_hide_set());
-        let verbs = verbs.map(|verb| (verb.get_name().to_owned(), describe(verb.get_about())));
-        Completion::Words(verbs.collect())
+        complete_verb(root)
     });
     typed
 }
 
+/// Offers the fixed values of an option. Any other value has to be looked up.
+fn complete_option_value(option: &Arg) -> Completion {
+    let values = option.get_possible_values();
+    let words: Vec<(String, String)> = values
+        .iter()
+        .map(|value| (value.get_name().to_owned(), describe(value.get_help())))
+        .collect();
+    if words.is_empty() {
+        Completion::Value(option.get_id().to_string())
+    } else {
+        Completion::Words(words)
+    }
+}
+
+/// Offers the long flags of the innermost command that was typed.
+fn complete_flag(levels: &[&Command]) -> Completion {
+    let arguments = levels.last().into_iter().flat_map(|command| command.get_arguments());
+    let flags = arguments.filter(|argument| !argument.is_hide_set()).filter_map(|argument| {
+        Some((format!("--{}", argument.get_long()?), describe(argument.get_help())))
+    });
+    Completion::Words(flags.collect())
+}
+
+/// Selects the positional argument of `verb` at `index`. The last one repeats if it takes a list.
+fn complete_positional(verb: &Command, index: usize) -> Completion {
+    let positionals: Vec<&Arg> = verb.get_positionals().collect();
+    let takes_list =
+        |argument: &&&Arg| argument.get_num_args().is_some_and(|count| count.max_values() > 1);
+    match positionals.get(index).or_else(|| positionals.last().filter(takes_list)) {
+        Some(argument) => Completion::Value(argument.get_id().to_string()),
+        None => Completion::Words(Vec::new()),
+    }
+}
+
+/// Offers the verbs that are not hidden.
+fn complete_verb(root: &Command) -> Completion {
+    let verbs = root.get_subcommands().filter(|verb| !verb.is_hide_set());
+    let verbs = verbs.map(|verb| (verb.get_name().to_owned(), describe(verb.get_about())));
+    Completion::Words(verbs.collect())
+}
+
 /// Returns the names that an argument can have, or `None` if it is a file.
+///
+/// `argument` is clap's id, which is the name of the field in the struct of the command.
 async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, Error> {
     if argument == "context" {
         let file = match &access.kubeconfig {

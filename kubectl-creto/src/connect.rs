@@ -18,6 +18,7 @@ use tokio::{
     process::Command,
 };
 
+/// The port on which a pod serves the HTTP API.
 pub const API_PORT: u16 = 8080;
 /// How long the operator may take to publish a new client's token.
 const WAIT_SECONDS: u32 = 150;
@@ -80,10 +81,12 @@ pub async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, E
     Ok(pods.iter().find(is_ready).map(ResourceExt::name_any))
 }
 
-/// Forwards one connection. Each looks for a pod again, so the port survives a rollout.
+/// Forwards one connection to a gateway. The pod is chosen anew for each connection, so the local
+/// port survives a rollout.
 async fn forward(scope: &Scope, cluster: &str, local: TcpStream) -> Result<(), Error> {
     let unready = || Error::Connect(format!("no gateway pod of {cluster} is ready"));
-    forward_to(scope, &ready_pod(scope, cluster).await?.ok_or_else(unready)?, API_PORT, local).await
+    let pod = ready_pod(scope, cluster).await?.ok_or_else(unready)?;
+    forward_to(scope, &pod, API_PORT, local).await
 }
 
 /// Forwards one connection to a port of a pod.
@@ -103,6 +106,7 @@ pub async fn forward_to(
     Ok(())
 }
 
+/// Forwards each connection that `listener` accepts, in a task of its own.
 async fn serve(listener: TcpListener, scope: Scope, cluster: String) {
     while let Ok((stream, _)) = listener.accept().await {
         let scope = scope.clone();
@@ -129,7 +133,7 @@ pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
     let mut files = Vec::new();
     for (variable, key) in [("CRETO_TOKEN_FILE", "token"), ("CRETO_CA", "ca.crt")] {
         let Some(content) = data.get(key).filter(|value| !value.0.is_empty()) else { continue };
-        // Only the user can read it, and it is removed on return.
+        // Only the user can read the file. A drop removes it, so `files` keeps it until return.
         let file = tempfile::NamedTempFile::new().map_err(Error::file(std::env::temp_dir()))?;
         std::fs::write(&file, &content.0).map_err(Error::file(file.path()))?;
         variables.push((variable, file.path().display().to_string()));
@@ -143,7 +147,7 @@ pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
         return Ok(tokio::signal::ctrl_c().await?);
     };
 
-    // Ctrl-C ends the command, and this process stays to remove the files.
+    // Ctrl-C ends the command. Listening for it keeps this process alive to remove the files.
     tokio::spawn(tokio::signal::ctrl_c());
     let status = Command::new(program)
         .args(arguments)
@@ -152,8 +156,8 @@ pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
         .status()
         .await;
     let status = status.map_err(Error::file(program))?;
-    status
-        .success()
-        .then_some(())
-        .ok_or_else(|| Error::Connect(format!("{} failed: {status}", program.display())))
+    if !status.success() {
+        return Err(Error::Connect(format!("{} failed: {status}", program.display())));
+    }
+    Ok(())
 }

@@ -31,6 +31,7 @@ use kube::{ResourceExt, api::ListParams};
 use std::{cell::RefCell, collections::BTreeMap, net::Ipv4Addr};
 use tokio::net::TcpListener;
 
+/// The port of a node's control API.
 const CONTROL_PORT: u16 = 9000;
 const METRICS_PORT: u16 = 9090;
 
@@ -146,7 +147,8 @@ impl Cluster<'_> {
         Ok(Endpoint { name, address })
     }
 
-    /// Forwards a port of each running pod with a label, also of those that are terminating.
+    /// Forwards a port of each running pod, also of those that are terminating. `label` selects the
+    /// pods, and is the part of the selector after `app.kubernetes.io/`.
     async fn pods(&self, label: &str, port: u16) -> Result<Vec<Endpoint>> {
         let selector = format!("app.kubernetes.io/{label},{CLUSTER}={}", self.name);
         let running = ListParams::default().labels(&selector).fields("status.phase=Running");
@@ -157,6 +159,7 @@ impl Cluster<'_> {
         Ok(endpoints)
     }
 
+    /// Reads the value of `key` in the Secret `name`.
     async fn secret(&self, name: &str, key: &str) -> Result<Vec<u8>> {
         let secret =
             limited(&format!("reading Secret {name}"), self.scope.api::<Secret>().get(name))
@@ -165,6 +168,7 @@ impl Cluster<'_> {
         Ok(value.with_context(|| format!("Secret {name} has no key {key}"))?.0)
     }
 
+    /// Derives a signing key from the seed in the Secret `name`.
     async fn key(&self, name: &str) -> Result<SecretKey> {
         let seed = self.secret(name, "seed").await?;
         let seed = seed
@@ -180,6 +184,7 @@ impl Deployment for Cluster<'_> {
         let last_backup = cluster.status.and_then(|status| status.last_backup);
         Ok(Components {
             nodes: self.pods("name=cretoai-node", CONTROL_PORT).await?,
+            // History readers serve the records in the bucket, and the archiver copies them there.
             readers: Some(self.pods("component=history", METRICS_PORT).await?),
             archivers: self.pods("component=archiver", METRICS_PORT).await?,
             has_bucket: Some(cluster.spec.backup.is_some()),
@@ -193,7 +198,7 @@ impl Deployment for Cluster<'_> {
     }
 
     async fn credentials(&self) -> Result<(Genesis, SecretKey)> {
-        // Its error names the clusters that exist.
+        // The cluster is read only for its error, which names the clusters that exist.
         self.scope.cluster(self.name).await?;
         let genesis = SignedGenesis::decode(&of_cluster(self.scope, self.name).await?)?.genesis;
         Ok((genesis, self.key(&format!("{}-control-key", self.name)).await?))
@@ -201,6 +206,7 @@ impl Deployment for Cluster<'_> {
 
     async fn admin_key(&self) -> Result<AdminKey> {
         let keys = self.scope.cluster(self.name).await?.spec.keys;
+        // The admin key is in a Secret, unless the spec names an endpoint that signs with it.
         let Some(signer) = keys.signer() else {
             let name = keys.admin.and_then(|admin| admin.secret_name);
             let name = name.unwrap_or_else(|| format!("{}-admin-key", self.name));
@@ -225,6 +231,8 @@ impl Deployment for Cluster<'_> {
         Ok(AdminKey::Remote { url: signer.url.clone(), credentials, key })
     }
 
+    /// Chooses where entries are read: at `--server` unless `--client` is given, or else at the
+    /// gateway (the pods that serve clients), or at a node if the cluster has no gateway.
     async fn server(&self, arguments: &ServerArguments) -> Result<Server> {
         let client = self.client;
         if let (Some(url), None) = (&arguments.server, client) {
@@ -236,8 +244,11 @@ impl Deployment for Cluster<'_> {
                 .server_at(&format!("http://{}", nodes.first().context("no node runs")?.address));
         };
 
+        // A client's Secret has its token and the CA. An anonymous caller has no such Secret, and
+        // takes the CA from the gateway's own.
         let mut data = BTreeMap::new();
-        if let Some(tls) = api.tls.as_ref().filter(|_| client.is_none() && api.admits_anonymous()) {
+        let is_anonymous = client.is_none() && api.admits_anonymous();
+        if is_anonymous && let Some(tls) = &api.tls {
             let ca = self.secret(&tls.secret(self.name), "ca.crt").await?;
             data.insert("ca.crt".to_owned(), ByteString(ca));
         }
@@ -266,6 +277,7 @@ impl Deployment for Cluster<'_> {
 
     async fn back_up(&self) -> Result<()> {
         let spec = self.scope.effective_spec(self.name).await?;
+        // With `continuous`, the archiver soon brings a new order to the bucket without a backup.
         if spec.backup.is_some_and(|backup| backup.continuous.is_none()) {
             let args = Backup {
                 name: self.name.into(),
@@ -278,6 +290,7 @@ impl Deployment for Cluster<'_> {
         Ok(())
     }
 
+    /// Returns the command that raises the chain to protocol version 3.
     fn raise_command(&self) -> String {
         format!("kubectl creto protocol {} 3{}", self.name, self.scope.flags())
     }

@@ -5,6 +5,8 @@ use std::{io, path::PathBuf};
 /// The HTTP status for a request that is refused for now, such as an eviction that a
 /// PodDisruptionBudget forbids.
 pub const TOO_MANY_REQUESTS: u16 = 429;
+/// The HTTP status for an object that exists already, or has changed since it was read.
+const CONFLICT: u16 = 409;
 
 /// Why a command did not do what was asked.
 #[derive(Debug, thiserror::Error)]
@@ -110,7 +112,7 @@ pub enum Error {
         /// The validator whose history is incomplete.
         other: String,
     },
-    /// The volume holds the last copy of records that a backfill gave up.
+    /// The volume holds the last copy of old records, which other validators gave up copying.
     #[error(
         "only {0} has the oldest records; first replace a validator that misses them, which copies \
          them again, or pass --force"
@@ -135,7 +137,7 @@ pub enum Error {
          no ceremony; `kubectl explain creto.spec.members` shows its fields"
     )]
     OneOwner(String),
-    /// The operator has written no offer.
+    /// The operator has written no offer, the file with which an owner enters a shared chain.
     #[error("CretoCluster {name} has made no offer yet: {why}")]
     NoOffer {
         /// The CretoCluster.
@@ -188,7 +190,7 @@ pub enum Error {
         /// How far it is.
         phase: String,
     },
-    /// The cluster is gone whose settings a new one was to get.
+    /// The cluster whose settings a new one was to copy is gone.
     #[error(
         "{0}; the new CretoCluster gets its settings from another one: name it with --like, or \
          write them yourself, as docs/how-to/disaster-recovery.md shows"
@@ -299,7 +301,7 @@ impl Error {
     /// Returns true if the object exists already, or has changed since it was read.
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Api { source, .. }
-            if matches!(&**source, kube::Error::Api(status) if status.code == 409))
+            if matches!(&**source, kube::Error::Api(status) if status.code == CONFLICT))
     }
 
     /// Returns true if the user's roles do not allow the request.
@@ -323,9 +325,9 @@ pub fn api_message(error: &kube::Error) -> String {
             let mut sentence = other.to_string();
             let mut source = std::error::Error::source(other);
             while let Some(cause) = source {
-                let cause_says = cause.to_string();
-                if !sentence.contains(&cause_says) {
-                    sentence += &format!(": {cause_says}");
+                let cause_message = cause.to_string();
+                if !sentence.contains(&cause_message) {
+                    sentence += &format!(": {cause_message}");
                 }
                 source = cause.source();
             }

@@ -50,19 +50,25 @@ pub struct Logs {
 
 /// Runs `kubectl creto logs`.
 pub async fn print(scope: &Scope, args: &Logs) -> Result<(), Error> {
+    // The cluster is read only for its error, which names the clusters that exist.
     scope.cluster(&args.name).await?;
+
     let pods = pods(scope, args).await?;
     let exists = |name: &str| pods.iter().any(|pod| pod.name_any() == name);
     match args.pods.iter().find(|name| !exists(name)) {
         Some(pod) if !args.follow => {
-            let (pod, namespace) = (pod.clone(), scope.namespace.clone());
-            return Err(Error::NoPod { pod, cluster: args.name.clone(), namespace });
+            return Err(Error::NoPod {
+                pod: pod.clone(),
+                cluster: args.name.clone(),
+                namespace: scope.namespace.clone(),
+            });
         }
         Some(pod) => eprintln!("waiting for pod {pod}, which does not exist yet"),
         None if pods.is_empty() => eprintln!("{} has no pod yet", args.name),
         None => {}
     }
 
+    // The width of the column with the pod's name. 0 leaves the column out.
     let width = pods.iter().map(|pod| pod.name_any().len()).max().unwrap_or_default();
     let width = if pods.len() == 1 { 0 } else { width };
     if args.follow {
@@ -78,8 +84,9 @@ pub async fn print(scope: &Scope, args: &Logs) -> Result<(), Error> {
     show(&merge(logs), width)
 }
 
-/// The container whose log is meant: ours, or else the one that kubectl chooses. Webhooks may add
-/// others, such as a service mesh's, even before ours.
+/// Returns the container whose log is read: ours, or else the one that kubectl chooses.
+///
+/// Webhooks may add others, such as a service mesh's, even before ours.
 fn container(pod: &Pod) -> Option<String> {
     let containers = &pod.spec.as_ref()?.containers;
     let is_ours = |container: &&Container| OUR_CONTAINERS.contains(&container.name.as_str());
@@ -90,6 +97,7 @@ fn container(pod: &Pod) -> Option<String> {
     named.or_else(|| Some(containers.first()?.name.clone()))
 }
 
+/// Lists the cluster's pods, or those of them that the user has named.
 async fn pods(scope: &Scope, args: &Logs) -> Result<Vec<Pod>, Error> {
     let of_cluster = ListParams::default().labels(&format!("{CLUSTER}={}", args.name));
     let mut pods = limited("listing pods", scope.api::<Pod>().list(&of_cluster)).await?.items;
@@ -111,7 +119,12 @@ pub async fn of_pod(
 
     let mut all = Vec::new();
     let mut missing = None;
-    for previous in restarted.then_some(true).into_iter().chain([false]) {
+    // The log from before the last restart comes first, and then the current one.
+    for previous in [true, false] {
+        if previous && !restarted {
+            continue;
+        }
+
         let parameters = LogParams {
             container: container(pod),
             previous,
@@ -131,6 +144,7 @@ pub async fn of_pod(
     (all, missing)
 }
 
+/// Prints lines, each after its pod's name in a column of `width`. A width of 0 omits the names.
 fn show(lines: &[Line], width: usize) -> Result<(), Error> {
     let mut out = std::io::stdout().lock();
     for line in lines {
@@ -142,6 +156,7 @@ fn show(lines: &[Line], width: usize) -> Result<(), Error> {
     Ok(out.flush()?)
 }
 
+/// Streams the logs until the process ends. Each poll starts a reader for every pod without one.
 async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
     let (sender, mut receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let mut readers: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
@@ -166,24 +181,32 @@ async fn follow(scope: &Scope, args: &Logs, width: usize) -> Result<(), Error> {
                     if readers.contains_key(&pod) {
                         continue;
                     }
-                    let mut parameters = LogParams {
-                        container: container(found),
-                        follow: true,
-                        timestamps: true,
-                        since_time: window.newest(&pod),
-                        ..LogParams::default()
-                    };
-                    if parameters.since_time.is_none() {
-                        parameters.tail_lines = Some(args.tail);
-                        let since = args.since.map(|since| since.as_secs().max(1));
-                        parameters.since_seconds = since;
-                    }
+                    let parameters = stream_parameters(found, args, window.newest(&pod));
                     let reader = read(scope.api(), pod.clone(), parameters, sender.clone());
                     readers.insert(pod, tokio::spawn(reader));
                 }
             }
         }
     }
+}
+
+/// Returns the parameters that stream the log of `pod`.
+///
+/// A stream resumes at `newest_line` if the pod has sent lines before. Only the first stream is
+/// limited by `--tail` and `--since`.
+fn stream_parameters(pod: &Pod, args: &Logs, newest_line: Option<Timestamp>) -> LogParams {
+    let mut parameters = LogParams {
+        container: container(pod),
+        follow: true,
+        timestamps: true,
+        since_time: newest_line,
+        ..LogParams::default()
+    };
+    if newest_line.is_none() {
+        parameters.tail_lines = Some(args.tail);
+        parameters.since_seconds = args.since.map(|since| since.as_secs().max(1));
+    }
+    parameters
 }
 
 /// Reads the log of one pod until its container ends.
@@ -199,7 +222,7 @@ async fn read(api: Api<Pod>, pod: String, parameters: LogParams, sender: mpsc::S
     };
 
     let mut lines = stream.lines();
-    // The API server counts whole seconds, so that some lines come again.
+    // The API server takes `since_time` in whole seconds, so it repeats some lines. Skip those.
     let resume_after = parameters.since_time;
     let mut at = resume_after.unwrap_or_else(Timestamp::now);
     while let Ok(Some(raw)) = lines.try_next().await {

@@ -41,6 +41,9 @@ use std::{
 };
 use verify::Verify;
 
+/// The exit code of `erase plan` if it has made a plan that may lack matches.
+const EXIT_INCOMPLETE_PLAN: u8 = 3;
+
 #[derive(Parser)]
 #[command(
     name = "kubectl-creto",
@@ -164,10 +167,12 @@ async fn main() -> ExitCode {
         return exit_code(print(&candidates));
     }
 
+    // The closure selects flags to hide from the help, and the plugin hides none.
     let arguments = cretoai_args::parse(&cretoai_args::programs::PLUGIN, |_, _| false);
     exit_code(run(&arguments).await)
 }
 
+/// Prints the error of a command, if any, and returns the exit code for it.
 fn exit_code(result: Result<(), Error>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -177,7 +182,7 @@ fn exit_code(result: Result<(), Error>) -> ExitCode {
             eprintln!("error: {}", cretoai_args::text::message(&error.to_string()));
             match error {
                 Error::Erase(error) if cretoai_erasure_cli::is_incomplete(&error) => {
-                    ExitCode::from(3)
+                    ExitCode::from(EXIT_INCOMPLETE_PLAN)
                 }
                 _ => ExitCode::FAILURE,
             }
@@ -186,6 +191,7 @@ fn exit_code(result: Result<(), Error>) -> ExitCode {
 }
 
 async fn run(arguments: &Arguments) -> Result<(), Error> {
+    // `verify` has to work without an API server, so it runs before the connection is made.
     if let Verb::Verify(args) = &arguments.verb {
         return print(&verify::verify(&arguments.access, args).await?);
     }
@@ -229,6 +235,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Erase { command } => erase::run(&scope, command).await.map_err(Error::Erase),
         Verb::Ceremony(args) => commands::ceremony(&scope, args).await,
         Verb::Protocol(args) => commands::protocol(&scope, args).await,
+        // This verb has returned above.
         Verb::Verify(_) => Ok(()),
         Verb::Report(args) => {
             let snapshot = snapshot::observe(&scope, &args.name).await?;
@@ -275,13 +282,12 @@ async fn status_of_all(
         tokio::join!(access::clusters(api.list(&all)), snapshot::operators(scope));
 
     let mut clusters = Vec::new();
-    // Becomes a word of the message below once a cluster is left out.
-    let mut other = "";
+    let mut has_unreadable = false;
     for DeserializeGuard(found) in listed?.items {
         match found {
             Ok(cluster) => clusters.push(cluster),
             Err(unreadable) => {
-                other = " other";
+                has_unreadable = true;
                 eprintln!(
                     "CretoCluster {} in namespace {} is left out, because this plugin cannot read \
                      it: {unreadable}; is the plugin older than the CustomResourceDefinitions?",
@@ -292,34 +298,37 @@ async fn status_of_all(
         }
     }
 
+    // The full page and `--check` need the pods and nodes. An overview needs only the resources.
     let is_page = clusters.len() == 1 && output == Output::Human;
     let mut status_reports = Vec::new();
     for cluster in clusters {
         let scope = scope.within(&cluster.namespace().unwrap_or_default());
-        status_reports.push(status::status_report(&if is_page || check {
+        let snapshot = if is_page || check {
             Snapshot::all(&scope, cluster, &operators, now).await
         } else {
             Snapshot::from_resource(&scope, cluster, &operators, now)
-        }));
+        };
+        status_reports.push(status::status_report(&snapshot));
     }
 
     let text = match (output, status_reports.as_slice()) {
         (Output::Json, _) => serde_json::to_string_pretty(&status_reports)? + "\n",
         (Output::Human, []) => {
             let location = if all_namespaces { "any namespace" } else { &scope.namespace };
+            let other = if has_unreadable { " other" } else { "" };
             format!("There is no{other} CretoCluster in {location}.\n")
         }
         (Output::Human, [status_report]) => status::page(status_report, now, colour()),
         (Output::Human, _) => status::overview(&status_reports),
     };
     let printed = print(&text);
-    if check && !other.is_empty() {
+    if check && has_unreadable {
         return Err(Error::Check("a CretoCluster could not be checked".into()));
     }
     check_result(check, &status_reports, printed)
 }
 
-/// Whether colours help: only on a terminal, and not where NO_COLOR forbids them.
+/// Returns true if colours help: only on a terminal, and not where NO_COLOR forbids them.
 fn colour() -> bool {
     std::io::stdout().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())

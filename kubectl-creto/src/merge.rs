@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// A line of a pod's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// When the kubelet took it.
+    /// When the kubelet received the line.
     pub at: Timestamp,
     /// The pod.
     pub pod: String,
@@ -17,8 +17,9 @@ pub struct Line {
 }
 
 impl Line {
-    /// A line as the API server gives it with `timestamps=true`. A line without a time, which is the
-    /// rest of one that was cut, belongs to the time before.
+    /// Parses a line as the API server gives it with `timestamps=true`.
+    ///
+    /// A line without a time is the rest of one that was cut, and gets that line's time, `before`.
     pub fn parse(pod: &str, raw: &str, before: Timestamp) -> Self {
         let parsed =
             raw.split_once(' ').and_then(|(at, text)| Some((at.parse::<Timestamp>().ok()?, text)));
@@ -53,12 +54,15 @@ pub fn merge(logs: Vec<Vec<Line>>) -> Vec<Line> {
     all.into_iter().map(|(_, line)| line).collect()
 }
 
-/// Lines that arrive live: each waits for one turn, so that those of other pods can overtake it.
+/// A buffer that sorts the lines which arrive live.
+///
+/// The caller calls [`Window::turn`] at a fixed interval. Each line is held back for one such turn,
+/// so that an older line of another pod which arrives later can still be printed before it.
 #[derive(Debug, Default)]
 pub struct Window {
     waiting: Vec<Line>,
-    /// Lines up to this time were there at the last turn.
-    ripe: Option<Timestamp>,
+    /// The newest time in the buffer at the last turn. Lines up to it are due at the next turn.
+    due_until: Option<Timestamp>,
     /// The time of the newest line of each pod.
     newest: BTreeMap<String, Timestamp>,
 }
@@ -73,17 +77,18 @@ impl Window {
 
     /// Begins the next turn. Returns the lines that were there at the last one, in order.
     pub fn turn(&mut self) -> Vec<Line> {
-        let ripe = self.ripe.take();
-        self.ripe = self.waiting.iter().map(|line| line.at).max();
-        let Some(ripe) = ripe else { return Vec::new() };
+        let due_until = self.due_until.take();
+        self.due_until = self.waiting.iter().map(|line| line.at).max();
+        let Some(due_until) = due_until else { return Vec::new() };
+
         let (mut due, waiting): (Vec<Line>, Vec<Line>) =
-            std::mem::take(&mut self.waiting).into_iter().partition(|line| line.at <= ripe);
+            std::mem::take(&mut self.waiting).into_iter().partition(|line| line.at <= due_until);
         self.waiting = waiting;
         due.sort_by_key(|line| line.at);
         due
     }
 
-    /// The time of the newest line of `pod`. After a broken connection older ones come again.
+    /// Returns the time of the newest line of `pod`, after which a broken stream has to resume.
     pub fn newest(&self, pod: &str) -> Option<Timestamp> {
         self.newest.get(pod).copied()
     }

@@ -17,7 +17,9 @@ pub fn variable(name: &str) -> Option<String> {
     read(name).or_else(|| read(&name.to_ascii_lowercase()))
 }
 
-/// The proxy for `server`. The kubeconfig's `proxy-url` always applies. HTTPS_PROXY and HTTP_PROXY
+/// Returns the proxy for `server`, if any.
+///
+/// `configured` is the kubeconfig's `proxy-url`, which always applies. HTTPS_PROXY and HTTP_PROXY
 /// apply unless the server is on loopback or matches NO_PROXY.
 pub fn select(
     server: &Uri,
@@ -32,7 +34,7 @@ pub fn select(
     let proxy = variable(if is_plain { "HTTP_PROXY" } else { "HTTPS_PROXY" })?;
     let proxy = if proxy.contains("://") { proxy } else { format!("http://{proxy}") };
 
-    // The matcher knows neither ports nor "*.".
+    // hyper's matcher knows neither ports nor "*.", so both are stripped from NO_PROXY's entries.
     let port = format!(":{}", server.port_u16().unwrap_or(if is_plain { 80 } else { 443 }));
     let listed = variable("NO_PROXY").unwrap_or_default();
     let entries = listed.split(',').map(str::trim).map(|entry| {
@@ -40,11 +42,17 @@ pub fn select(
         entry.strip_prefix("*.").unwrap_or(entry)
     });
     let entries: Vec<&str> = entries.chain(["localhost", "127.0.0.0/8", "::1"]).collect();
+
+    // The matcher only decides whether `server` is exempt, so its own proxy URL is a placeholder.
     let matcher = Matcher::builder().all("http://proxy").no(entries.join(",")).build_lossy();
-    (!entries.contains(&"*") && matcher.intercept(server).is_some()).then_some(proxy)
+    let is_exempt = entries.contains(&"*") || matcher.intercept(server).is_none();
+    if is_exempt { None } else { Some(proxy) }
 }
 
-/// Returns `listed` without the entries on which the kube crate fails, if it has any.
+/// Returns the NO_PROXY value `listed` without the entries on which the kube crate fails, or `None`
+/// if it has no such entry.
+///
+/// An entry is valid if it is an IP address, a CIDR range or a host. `*` is valid only by itself.
 fn cleaned(listed: &str) -> Option<String> {
     let is_valid = |entry: &&str| {
         let entry = entry.trim();
@@ -56,8 +64,13 @@ fn cleaned(listed: &str) -> Option<String> {
     };
 
     let valid = listed.split(',').filter(is_valid).collect::<Vec<_>>().join(",");
+    if valid == listed {
+        return None;
+    }
+
+    // A `*` among other entries exempts every server, so it replaces the list.
     let matches_all = listed.split(',').any(|entry| entry.trim() == "*");
-    (valid != listed).then(|| if matches_all { "*".to_owned() } else { valid })
+    Some(if matches_all { "*".to_owned() } else { valid })
 }
 
 /// Runs this command again with a cleaned NO_PROXY, if the kube crate would fail on it (a trailing

@@ -38,16 +38,20 @@ const NODE: &str = "cretoai-node";
 pub const OPERATOR: &str = "app.kubernetes.io/name=creto-operator";
 /// The name of the operator's lease.
 const LEASE: &str = "creto-operator";
-/// How long a node may take to answer.
+/// The port on which a node serves its status.
+const STATUS_PORT: u16 = 8080;
+/// How long a node may take to respond.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Something that was read, or why it was not.
 pub type ReadResult<T> = Result<T, String>;
 
-/// Whether the archiver reports that its settings would keep records which have expired.
+/// Returns true if the archiver reports that its settings would keep records which have expired.
 ///
-/// The operator also withholds the age while a generated key is not saved. The records still have
-/// to go then, so that is no reason to withdraw the cutoff.
+/// The archiver is the pod that copies records to the bucket, and the cutoff is the point before
+/// which they have expired. The archiver also reports this while a generated backup key is not
+/// saved, because the operator then withholds the retention age from it. The records still have to
+/// go in that case, so it is no reason to withdraw the cutoff.
 pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
     let Some(status) = &cluster.status else { return false };
     let has_unsaved_key = status.conditions.iter().any(|condition| {
@@ -58,12 +62,12 @@ pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
     !has_unsaved_key && problems.any(|code| code == CUTOFF_DISPUTED)
 }
 
-/// The operator that looks after a namespace.
+/// The operator that manages a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
-    /// Its own namespace.
+    /// The namespace in which the operator runs.
     pub namespace: String,
-    /// The namespaces that it looks after. Empty: all.
+    /// The namespaces that it watches. An empty list means all namespaces.
     pub watches: Vec<String>,
     /// The pod that holds the lease.
     pub holder: Option<String>,
@@ -84,7 +88,7 @@ pub struct Snapshot {
     pub connection_flags: String,
     /// The resource.
     pub cluster: CretoCluster,
-    /// The operator that looks after it.
+    /// The operator that manages the cluster.
     pub operator: ReadResult<Operator>,
     /// The nodes' pods, by name.
     pub pods: ReadResult<BTreeMap<String, Pod>>,
@@ -182,7 +186,7 @@ pub async fn observe(scope: &Scope, name: &str) -> Result<Snapshot, Error> {
 
 /// Fetches the status that a node reports about itself.
 async fn fetch_report(scope: &Scope, pod: &str) -> ReadResult<NodeReport> {
-    let text = from_port(scope, pod, 8080, "/v1/status").await?;
+    let text = from_port(scope, pod, STATUS_PORT, "/v1/status").await?;
     serde_json::from_str(&text).map_err(|error| format!("its response is not a status: {error}"))
 }
 
@@ -198,7 +202,7 @@ pub async fn from_port(scope: &Scope, pod: &str, port: u16, path: &str) -> ReadR
             return Err(format!("port {port} was not forwarded"));
         };
         tokio::select! {
-            // An error comes before the end of the stream, and says why.
+            // A failed forward also ends the stream. Its error says why, so it is polled first.
             biased;
             Some(reason) = forward_error => Err(reason),
             response = get(stream, path) => response.map_err(|error| error.to_string()),
@@ -238,6 +242,7 @@ pub async fn operators(scope: &Scope) -> ReadResult<Vec<Operator>> {
     let pods = limited("listing the pods of operators", pods.list(&of_operators)).await;
     let pods = pods.map_err(explained)?.items;
 
+    // The replicas of one operator share a namespace and a lease, so they yield one entry.
     let mut found = BTreeMap::new();
     for pod in &pods {
         let version = pod.labels().get("app.kubernetes.io/version").cloned();

@@ -18,10 +18,11 @@ pub fn quorum_size(snapshot: &Snapshot) -> Option<usize> {
     }
 }
 
-/// Whether a quorum of the validators responds with its keys.
+/// Returns true if a quorum of the validators responds with its keys, so that the chain can go on.
 ///
-/// They need not be ready. Where NetworkPolicies are enforced, the fence keeps validators that
-/// return from reaching each other.
+/// They need not be ready. Where NetworkPolicies are enforced, the fence (with which a replacement
+/// cuts off the old chain) keeps validators that return from reaching each other. A validator that
+/// contradicts the other nodes is `Dissenting`, and does not count.
 pub fn has_quorum_of_keys(snapshot: &Snapshot) -> bool {
     let Some(status) = &snapshot.cluster.status else { return false };
     let responding = (status.members.iter())
@@ -29,7 +30,10 @@ pub fn has_quorum_of_keys(snapshot: &Snapshot) -> bool {
     quorum_size(snapshot).is_some_and(|size| responding.count() >= size)
 }
 
-/// Whether the validator of this name responds, and still has its key.
+/// Returns true if the validator of this name responds, and still has its key.
+///
+/// The node's role shows that: a `Validator` votes, and one that is `Checking` has just started and
+/// asks the others what it signed before.
 pub fn responds_with_key(snapshot: &Snapshot, name: &str) -> bool {
     let chain_id = snapshot.cluster.status.as_ref().and_then(|status| status.chain_id.as_ref());
     snapshot.node_statuses.get(name).into_iter().flatten().any(|node| {

@@ -33,7 +33,7 @@ pub struct Verify {
     pub pin: Option<EpochPin>,
 }
 
-/// Says what the backup proves.
+/// Verifies the backup against the chain that the caller names, and returns what it proves.
 pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
     let path = &args.file;
     let unproven = |reason: String| Error::Unproven { path: path.clone(), why: reason };
@@ -42,7 +42,7 @@ pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
         return Err(Error::NotABackup(path.clone()));
     }
 
-    let chain = match (&args.genesis, &args.cluster) {
+    let chain_id = match (&args.genesis, &args.cluster) {
         (Some(file), _) => read_genesis(file)?.chain_id(),
         (None, Some(cluster)) => {
             let scope = access.connect().await?;
@@ -53,8 +53,10 @@ pub async fn verify(access: &Access, args: &Verify) -> Result<String, Error> {
             args.chain_id.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?
         }
     };
-    let verified =
-        file::verify_pinned(path, chain, args.pin).map_err(|error| unproven(error.to_string()))?;
+
+    // An epoch is a period with one set of validators, and `--pin` fixes that set for one epoch.
+    let verified = file::verify_pinned(path, chain_id, args.pin)
+        .map_err(|error| unproven(error.to_string()))?;
     Ok(format!(
         "backup {}: all {} payloads up to sequence {} of chain {}\na quorum of the chain's \
          validators signed where it ends\n",

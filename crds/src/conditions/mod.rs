@@ -65,6 +65,7 @@ pub fn rule(kind: &str) -> Option<&'static Rule> {
 
 impl Rule {
     /// Returns the severity that `exceptions` gives the condition's reason, if it is listed.
+    /// `Some(None)` means that the reason is listed as no problem at all.
     fn exception(&self, condition: &Condition) -> Option<Option<Severity>> {
         let exception = self.exceptions.iter().find(|(reason, _)| *reason == condition.reason);
         exception.map(|(_, severity)| *severity)
@@ -73,6 +74,7 @@ impl Rule {
     /// Returns true if the time that `condition` spends in this state counts towards the deadline.
     #[must_use]
     pub fn is_timed(&self, condition: &Condition) -> bool {
+        // A reason is excused if it is listed as no problem, or as less serious than a warning.
         let is_excused = self
             .exception(condition)
             .is_some_and(|severity| severity.is_none_or(|severity| severity > Severity::Warning));
@@ -89,6 +91,7 @@ impl Rule {
         let minutes = now.duration_since(condition.last_transition_time.0).as_mins().max(0);
         let is_overdue = minutes >= self.deadline_minutes;
         let severity = if is_overdue { self.severity } else { Severity::Progress };
+        // A listed reason has its own severity, whatever the deadline says.
         self.exception(condition).unwrap_or(Some(severity))
     }
 }

@@ -26,6 +26,7 @@ impl RejectionReason {
         if response.contains("exceeded quota") {
             Self::QuotaExceeded
         } else if response.contains("\" cannot ") {
+            // RBAC says: User "NAME" cannot VERB resource ...
             Self::Forbidden
         } else if response.contains("label") || response.contains("annotation") {
             Self::MetadataRejected
@@ -66,7 +67,7 @@ impl Rejection {
             .find(|condition| condition.type_ == ADMITTED && condition.status == "False")?;
 
         let mut reasons = [QuotaExceeded, Forbidden, MetadataRejected].into_iter();
-        // A newer operator may know more reasons. All of them mean at least this one.
+        // A newer operator may report a reason that is unknown here. It counts as `SpecRejected`.
         let reason =
             reasons.find(|known| known.as_str() == condition.reason).unwrap_or(SpecRejected);
         Some(Self { reason, message: condition.message.clone() })

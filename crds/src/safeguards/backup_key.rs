@@ -2,10 +2,14 @@
 
 use crate::Backup;
 
-/// States that the key is generated, if it is, and returns the name of its Secret.
+/// Returns the name of the Secret in which the operator generates the key, if it does.
+///
+/// The key is generated if `generateKey` says so, and by default if the spec names no Secret. In
+/// that case both fields are written into `backup`.
 pub(super) fn name_generated_key(backup: &mut Backup, cluster: &str) -> Option<String> {
     let secret = &mut backup.destination.encryption_secret;
-    if !backup.generate_key.unwrap_or(secret.is_none()) {
+    let is_generated = backup.generate_key.unwrap_or(secret.is_none());
+    if !is_generated {
         return None;
     }
 

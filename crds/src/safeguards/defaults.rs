@@ -41,38 +41,57 @@ pub struct Resolved {
 pub fn resolve(cluster: &CretoCluster) -> Resolved {
     let mut safeguards = in_force(cluster);
     let omissions = omissions::find(&cluster.spec, &safeguards);
+    // Only `find` needs this mark. The safeguards that are returned become the missing record.
     safeguards.is_unrecorded = false;
 
     // Once the spec has stated a setting, leaving it out again gives the default.
-    let mut portable = cluster.spec.clone();
     safeguards.undecided.retain(|setting| setting.is_unstated(&cluster.spec));
-    for setting in &safeguards.undecided {
-        setting.opt_out(&mut portable);
-    }
-    if safeguards.requires_access_record {
-        portable.api.get_or_insert_default().access_record.get_or_insert(AccessRecord::Required);
-    }
+    let mut portable = with_kept_settings(&cluster.spec, &safeguards);
     let generated_key =
         portable.backup.as_mut().and_then(|backup| name_generated_key(backup, &cluster.name_any()));
 
-    // A restore must not wait for a person, and a standby has no chain before its restore.
-    let is_standby = cluster.spec.backup.as_ref().is_some_and(|backup| backup.standby.is_some());
-    let is_restoring = (is_standby || cluster.spec.bootstrap.is_some())
-        && cluster.status.as_ref().is_none_or(|status| !status.bootstrapped);
-    let key_is_pending = generated_key.is_some()
-        && safeguards.backups != Some(BackupEncryption::Encrypted)
-        && !is_restoring;
+    // A generated key is pending until a recovery file has it. The operator records that moment by
+    // setting `safeguards.backups` to `Encrypted`. A restore must not wait for a person.
+    let is_key_in_use = safeguards.backups == Some(BackupEncryption::Encrypted);
+    let key_is_pending = generated_key.is_some() && !is_key_in_use && !is_restoring(cluster);
     if !key_is_pending {
         safeguards.backups = portable.backup.as_ref().map(encryption);
     }
-    // The nodes of other owners accept writes whatever this one does.
-    safeguards.accepts_writes |= !key_is_pending || portable.owners().is_some();
 
+    // A new ledger refuses writes while its key is pending, but an open one never closes again.
+    // With several owners it never refuses, because the others' nodes accept writes anyway.
+    let has_several_owners = portable.owners().is_some();
+    if !key_is_pending || has_several_owners {
+        safeguards.accepts_writes = true;
+    }
+
+    // Record what this spec puts in force, so that the next spec can be compared with it.
     let effective = with_defaults(portable.clone());
     let access_record = effective.api.as_ref().and_then(|api| api.access_record);
     safeguards.requires_access_record = access_record == Some(AccessRecord::Required);
     omissions::record(&cluster.spec, &effective, &mut safeguards);
     Resolved { effective, portable, generated_key, key_is_pending, omissions, safeguards }
+}
+
+/// Returns `spec` with the settings that only `safeguards` keep written into it: those that an
+/// upgrade left off, and a required record of accesses.
+fn with_kept_settings(spec: &CretoClusterSpec, safeguards: &Safeguards) -> CretoClusterSpec {
+    let mut spec = spec.clone();
+    for setting in &safeguards.undecided {
+        setting.opt_out(&mut spec);
+    }
+    if safeguards.requires_access_record {
+        spec.api.get_or_insert_default().access_record.get_or_insert(AccessRecord::Required);
+    }
+    spec
+}
+
+/// Returns true if the cluster is to get its chain from a restore, and has none yet. That includes
+/// a standby, which waits to be restored in a failover.
+fn is_restoring(cluster: &CretoCluster) -> bool {
+    let is_standby = cluster.spec.backup.as_ref().is_some_and(|backup| backup.standby.is_some());
+    let has_chain = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
+    (is_standby || cluster.spec.bootstrap.is_some()) && !has_chain
 }
 
 impl CretoClusterSpec {
@@ -102,12 +121,17 @@ const fn encryption(backup: &Backup) -> BackupEncryption {
     }
 }
 
+/// Applies the defaults. In the result, `None` means off.
 fn with_defaults(mut spec: CretoClusterSpec) -> CretoClusterSpec {
-    // A gateway compares more nodes than one of several owners has.
-    let api = spec.api.take().or_else(|| spec.owners().is_none().then(Gateway::default));
-    spec.api = api.filter(|api| api.disabled != Some(true)).map(gateway_with_defaults);
+    // A gateway (the pods that serve clients) compares the responses of more nodes than one of
+    // several owners runs, so such a chain gets none by default.
+    if spec.api.is_none() && spec.owners().is_none() {
+        spec.api = Some(Gateway::default());
+    }
+    spec.api = spec.api.take().filter(|api| api.disabled != Some(true)).map(gateway_with_defaults);
 
-    // The records that the nodes have pruned can only be read from the bucket.
+    // The gateway can serve the records that the nodes have pruned only through a history reader,
+    // a pod that reads them from the bucket.
     let needs_history = spec.limits_records() && spec.api.is_some();
     if let Some(backup) = &mut spec.backup {
         apply_backup_defaults(backup, needs_history);
@@ -115,10 +139,13 @@ fn with_defaults(mut spec: CretoClusterSpec) -> CretoClusterSpec {
     spec
 }
 
+/// Applies the defaults of a gateway: three clients, TLS, and a best-effort record of accesses.
 fn gateway_with_defaults(mut api: Gateway) -> Gateway {
     if !api.authenticates() && !api.admits_anonymous() {
         api.clients = Some(default_clients());
     }
+
+    // In the effective spec, a client without `topics` has all topics.
     for client in api.clients.iter_mut().flatten() {
         if client.topics.as_ref().is_some_and(|topics| topics == &[ALL_TOPICS]) {
             client.topics = None;
@@ -128,13 +155,17 @@ fn gateway_with_defaults(mut api: Gateway) -> Gateway {
 
     let tls = api.tls.take().unwrap_or_default();
     let has_certificate = tls.secret_name.is_some() || tls.generate != Some(false);
-    api.tls = has_certificate.then_some(tls);
+    api.tls = if has_certificate { Some(tls) } else { None };
 
-    let access_record = api.access_record.unwrap_or(AccessRecord::BestEffort);
-    api.access_record = (access_record != AccessRecord::Off).then_some(access_record);
+    api.access_record = match api.access_record {
+        None => Some(AccessRecord::BestEffort),
+        Some(AccessRecord::Off) => None,
+        stated => stated,
+    };
     api
 }
 
+/// Applies the defaults of backups: a schedule, and `continuous` archiving between the backups.
 fn apply_backup_defaults(backup: &mut Backup, needs_history: bool) {
     if !backup.suspend {
         backup.schedule.get_or_insert_with(|| DEFAULT_SCHEDULE.to_owned());
@@ -143,9 +174,12 @@ fn apply_backup_defaults(backup: &mut Backup, needs_history: bool) {
 
     let mut continuous = backup.continuous.take().unwrap_or_default();
     if continuous.disabled == Some(true) {
+        // `take` has left `None`, which means off.
         return;
     }
-    // Only the backup key can authenticate the successor that closes the fence.
+
+    // Only the backup key can authenticate the restored chain that closes the fence, so the fence
+    // is on by default only if there is a key.
     continuous.fence.get_or_insert(backup.destination.encryption_secret.is_some());
     if needs_history {
         continuous.history.get_or_insert_with(History::default);

@@ -7,7 +7,8 @@
 //!
 //! Defaults alone cannot protect a running ledger: nothing says which topic was `digestOnly` once
 //! that line is gone. So the operator records what is in force as [`Safeguards`], in the status
-//! and on the retained genesis. The record serves three rules:
+//! and on the ConfigMap with the chain's genesis, which can outlive the resource. The record serves
+//! three rules:
 //!
 //! 1. A field that protects the ledger may be changed, but not left out; see [`Omission`].
 //! 2. A generated backup key is not used before a recovery file has it.

@@ -15,9 +15,9 @@ pub enum Omission {
     Field(ProtectedField),
     /// The `topics` of this client.
     ClientTopics(String),
-    /// The `digestOnly` rule of this topic.
+    /// The `digestOnly` rule of this topic, by which the ledger stores only its events' digests.
     DigestOnly(String),
-    /// A setting of a retained chain whose safeguards were never recorded.
+    /// A setting of a chain that outlived its resource, and whose safeguards were never recorded.
     Unrecorded(Undecided),
 }
 
@@ -181,10 +181,11 @@ pub(super) fn record(
     let fields = ProtectedField::ALL.into_iter().filter(|field| field.protects(spec));
     safeguards.protected_fields = fields.collect();
 
-    // A list that replaces the default clients leaves nothing out, whatever it grants them.
+    // Only the limits of clients that the spec lists are recorded. A later list that replaces the
+    // default clients may thus grant them any topics.
     let states_clients = spec.api.as_ref().is_some_and(|api| api.clients.is_some());
-    let api = effective.api.iter().filter(|_| states_clients);
-    let clients = api.flat_map(|api| api.clients.iter().flatten());
+    let api = if states_clients { effective.api.as_ref() } else { None };
+    let clients = api.into_iter().flat_map(|api| api.clients.iter().flatten());
     let limited = clients.filter(|client| client.topics.is_some());
     safeguards.limited_clients = limited.map(|client| client.name.clone()).collect();
     safeguards.digest_topics = spec.digest_topics();
@@ -219,8 +220,10 @@ pub fn missing_digest_rules(spec: &CretoClusterSpec, digest_topics: &[String]) -
     missing.cloned().map(Omission::DigestOnly).collect()
 }
 
-/// Returns the rules of the resource's root. A rule further down does not run once its parent is
-/// left out.
+/// Returns the CEL rules with which the API server refuses an omission.
+///
+/// They belong at the resource's root, because a rule further down does not run once its parent is
+/// left out. `oldSelf` is the stored resource, and `self` is the edited one.
 pub(crate) fn rules() -> Vec<Rule> {
     let mut rules = Vec::new();
     for field in ProtectedField::ALL {
@@ -246,7 +249,8 @@ pub(crate) fn rules() -> Vec<Rule> {
     );
     rules.push(transition(&drops_a_digest_rule, DIGEST_ONLY));
 
-    // An upgraded operator reads from the spec what was in force, so it has to see these first.
+    // Until `status.safeguards` exists, only the spec says that a certificate or a backup key is
+    // generated. An upgraded operator has to read these fields once before they may be left out.
     let drops_a_generated_secret = format!(
         "{IS_BOOTSTRAPPED} && !has(oldSelf.status.safeguards) && (({} && !{} && {}) || ({} && !{} && !{}))",
         is_true("oldSelf", "api.tls.generate"),

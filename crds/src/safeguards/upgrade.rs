@@ -117,6 +117,7 @@ pub fn state_implied_opt_outs(spec: &mut CretoClusterSpec) {
 /// would cut off a writer, end pruning, remove a backup or change the backup key.
 pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) -> Safeguards {
     let spec = &cluster.spec;
+    // In an old spec, an absent `generateKey` meant "off", so today's default must not apply.
     let mut backup = spec.backup.clone();
     if let Some(backup) = backup.as_mut().filter(|backup| backup.generate_key.is_some()) {
         name_generated_key(backup, &cluster.name_any());
@@ -124,17 +125,24 @@ pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) ->
     let is_encrypted =
         backup.as_ref().is_some_and(|backup| backup.destination.encryption_secret.is_some());
 
+    // `resolve` later drops each of these settings that the spec states.
     let mut undecided = Vec::from(Undecided::ACCESS);
+    // A schedule would let retention remove the backups that were made by hand.
     if status.last_backup.is_some() {
         undecided.push(Undecided::Schedule);
     }
-    // Only an archiver looks for restored copies, so there may be one wherever none has run.
+
+    // A successor is a restored chain that continues this one. The fence would make the gateway
+    // refuse all writes once one is found, and is on by default only with a gateway and a backup
+    // key. Only the archiver pod searches the bucket, so without one a successor may be unnoticed.
     let has_archiver = backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
     let may_have_successor = !has_archiver || !status.successors.is_empty();
     if spec.api.is_some() && is_encrypted && may_have_successor {
         undecided.push(Undecided::Fence);
     }
-    // Pruning waited for backups only on chains whose genesis notes the version of its nodes.
+
+    // By today's default, nodes prune only records that a backup has. That was already so only on
+    // chains with backups whose genesis notes the version of its nodes. Others keep pruning freely.
     if backup.is_none() || status.bootstrap_version.is_none() {
         undecided.push(Undecided::Pruning);
     }
@@ -144,11 +152,15 @@ pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) ->
         .any(|condition| condition.type_ == kind::RECOVERY_FILE && condition.status == "True");
     let encryption =
         if is_encrypted { BackupEncryption::Encrypted } else { BackupEncryption::Unencrypted };
+    // A recovery file that is current has the present destination.
+    let saved_destination =
+        if has_current_file { backup.as_ref().map(destination_digest) } else { None };
+
     Safeguards {
         accepts_writes: true,
         backups: backup.is_some().then_some(encryption),
         undecided,
-        saved_destination: backup.as_ref().filter(|_| has_current_file).map(destination_digest),
+        saved_destination,
         ..Safeguards::default()
     }
 }

@@ -98,10 +98,12 @@ impl Manifest {
     }
 }
 
+/// Returns the error for a recovery file that cannot be saved, read or used.
 pub fn failed(reason: impl Display) -> Error {
     Error::Recovery(reason.to_string())
 }
 
+/// Reads the passphrase from the environment, or else from the terminal, twice with `confirm`.
 fn passphrase(confirm: bool) -> Result<SecretString, Error> {
     let text = match std::env::var(PASSPHRASE) {
         Ok(text) => text,
@@ -132,7 +134,10 @@ fn work_factor(encrypted: &[u8]) -> Option<u8> {
     String::from_utf8_lossy(encrypted).lines().nth(1)?.rsplit(' ').next()?.parse().ok()
 }
 
-/// Encrypts at the recipient's cost, but within the limits. Only a file shows that cost.
+/// Encrypts at the scrypt cost that the library chose for this machine, but within the limits.
+///
+/// The library shows its choice only in an encrypted file, so a cost outside the limits means
+/// encrypting a second time.
 fn encrypt(mut recipient: scrypt::Recipient, content: &[u8]) -> Result<Vec<u8>, Error> {
     let encrypted = age::encrypt(&recipient, content).map_err(failed)?;
     let cost = work_factor(&encrypted).ok_or_else(|| failed("age wrote no scrypt cost"))?;
@@ -147,7 +152,8 @@ impl RecoveryFile {
     /// Decrypts a file. Also returns its passphrase.
     pub fn read(path: &Path) -> Result<(Self, SecretString), Error> {
         let encrypted = std::fs::read(path).map_err(Error::file(path))?;
-        let passphrase = passphrase(false)?;
+        let confirm = false;
+        let passphrase = passphrase(confirm)?;
         Ok((Self::decrypt(path, &encrypted, passphrase.clone())?, passphrase))
     }
 
@@ -170,7 +176,9 @@ impl RecoveryFile {
         let manifest = Manifest::of(&cluster);
         let CretoCluster { spec, status, .. } = cluster;
         let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
-        let is_upgraded = status.as_ref().is_some_and(|status| status.safeguards.is_some());
+        // An operator that records safeguards in the status also creates the seed and the client
+        // list for every cluster.
+        let has_safeguards = status.as_ref().is_some_and(|status| status.safeguards.is_some());
         let chain_id = status.and_then(|status| status.chain_id);
         let chain_id = chain_id
             .ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
@@ -187,8 +195,9 @@ impl RecoveryFile {
 
         let mut names = references.secrets;
         names.insert(list_secret(&name));
-        // People save a file just before they upgrade the operator, when only tokens had a seed.
-        if !is_upgraded && spec.effective(&name).api.is_none_or(|api| !api.authenticates()) {
+        // People save a file just before they upgrade the operator. An older operator created these
+        // two Secrets only for a gateway that authenticates its callers, so do not require them.
+        if !has_safeguards && spec.effective(&name).api.is_none_or(|api| !api.authenticates()) {
             names.remove(&seed_secret(&name));
             names.remove(&list_secret(&name));
         }
@@ -198,6 +207,7 @@ impl RecoveryFile {
             version: VERSION,
             namespace: scope.namespace.clone(),
             chain_id,
+            // A generated backup key that waits for this file is saved as the key in use.
             secrets: named.iter().map(with_next_key).collect(),
             config_maps: fetch(scope, references.config_maps).await?,
             service_accounts: fetch(scope, BTreeSet::from_iter(service_account_names)).await?,
@@ -209,13 +219,16 @@ impl RecoveryFile {
         })
     }
 
-    /// The annotation by which the operator tells whether this file is current.
+    /// Returns the annotation by which the operator tells whether this file is current.
     pub fn annotation(&self) -> Result<String, Error> {
         let digests = digests(&self.name, &self.spec, &self.secrets, &self.config_maps);
         Ok(serde_json::to_string(&digests)?)
     }
 
-    /// Encrypts and writes the file. With `replace`, one that has other keys is kept beside it.
+    /// Encrypts and writes the file.
+    ///
+    /// With `replace`, an existing file is overwritten. It is first copied if it may have keys that
+    /// the new file lacks.
     pub fn write(
         &self,
         path: &Path,
@@ -239,6 +252,7 @@ impl RecoveryFile {
         match serde_json::from_slice::<Self>(&json) {
             Ok(file) if file.version == VERSION => Ok(file),
             Ok(mut file) if file.version == VERSION_WITHOUT_DEFAULTS => {
+                // Write "off" into the absent fields, which would otherwise get today's defaults.
                 state_implied_opt_outs(&mut file.spec);
                 Ok(file)
             }
@@ -272,6 +286,7 @@ impl RecoveryFile {
     }
 }
 
+/// Reads the named objects. It fails if one is missing.
 async fn fetch<K>(scope: &Scope, names: impl IntoIterator<Item = String>) -> Result<Vec<K>, Error>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
@@ -318,7 +333,8 @@ fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result
     let mut names = (1..=u32::MAX).map(|number| path.with_added_extension(number.to_string()));
     let kept = names.find(|name| name.symlink_metadata().is_err());
     let kept = kept.ok_or_else(|| failed("no name is free for the old recovery file"))?;
-    write(&kept, &encrypted, false).map_err(Error::file(&kept))?;
+    let replace = false;
+    write(&kept, &encrypted, replace).map_err(Error::file(&kept))?;
     eprintln!(
         "warning: the old file is kept as {}, because {reason}; earlier backups may need it",
         kept.display()
@@ -328,7 +344,8 @@ fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result
 
 /// Asks for the passphrase of a new file, and warns of a weak one.
 pub fn new_passphrase() -> Result<SecretString, Error> {
-    let passphrase = passphrase(true)?;
+    let confirm = true;
+    let passphrase = passphrase(confirm)?;
     if is_weak(passphrase.expose_secret()) {
         eprintln!(
             "warning: the passphrase is weak, and whoever gets the file can guess it offline; use \

@@ -1,5 +1,8 @@
 //! `kubectl creto recovery-file`: waits for the keys of a new ledger, saves them, and waits until
 //! that ledger accepts writes.
+//!
+//! A new ledger whose backup key the operator generates refuses writes until a recovery file has
+//! that key. Saving the file annotates the CretoCluster, and the operator then opens the ledger.
 
 use super::{RecoveryFile, failed, new_passphrase};
 use crate::{
@@ -52,13 +55,13 @@ pub async fn save(scope: &Scope, args: &Save) -> Result<String, Error> {
     let passphrase = new_passphrase()?;
 
     let cluster = wait(scope, name, async |cluster| missing_keys(scope, cluster).await).await?;
-    let holds_writes = !resolve(&cluster).safeguards.accepts_writes;
+    let was_refusing_writes = !resolve(&cluster).safeguards.accepts_writes;
     let uid = cluster.uid();
     let file = RecoveryFile::collect(scope, cluster).await?;
     file.store(scope, uid, (&path, &passphrase), args.force).await?;
 
     // The next command is usually the first write. The file is good even if this wait fails.
-    if holds_writes
+    if was_refusing_writes
         && let Err(reason) = wait(scope, name, async |cluster| Ok(unready(cluster))).await
     {
         eprintln!("warning: the ledger does not accept writes yet: {reason}");
@@ -105,20 +108,23 @@ fn needs_a_person(cluster: &CretoCluster) -> Option<String> {
     let progressing = condition(status, kind::PROGRESSING)?;
     let is_stalled = condition(status, kind::STALLED).is_some_and(|found| found.status == "True");
     let is_stopped = cluster.spec.paused || progressing.reason == "Standby";
+    // A condition about an older spec may report a problem that the user has just corrected.
     let is_current = progressing.observed_generation == cluster.metadata.generation;
-    (is_current && (is_stalled || is_stopped)).then(|| progressing.message.clone())
+    if is_current && (is_stalled || is_stopped) { Some(progressing.message.clone()) } else { None }
 }
 
 /// Returns what the operator has yet to create for a recovery file.
 async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<String>, Error> {
     let Some(status) = cluster.status.as_ref().filter(|status| status.chain_id.is_some()) else {
-        // A wrong bucket delays the chain, and the operator tries again by itself.
+        // There is no chain yet. The operator first searches the bucket for an earlier ledger, and
+        // retries a failed search by itself, so that is a reason to wait and not to fail.
         let search = cluster.status.as_ref().and_then(|own| condition(own, kind::EARLIER_LEDGER));
         return Ok(Some(match search.filter(|found| found.reason == "CheckFailed") {
             Some(failure) => format!("the bucket: {}", failure.message),
             None => "the validators to start".to_owned(),
         }));
     };
+    // An operator that records no safeguards is an older one, and may never create these Secrets.
     if status.safeguards.is_none() {
         return Ok(None);
     }
@@ -139,6 +145,7 @@ async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<St
     Ok(None)
 }
 
+/// Returns what to wait for while the cluster is not Ready. A hibernating one never will be.
 fn unready(cluster: &CretoCluster) -> Option<String> {
     let ready = cluster.status.as_ref().and_then(|status| condition(status, kind::READY));
     let is_ready = ready.is_some_and(|ready| ready.status == "True");

@@ -41,7 +41,11 @@ use std::{
 
 /// The newest lines of each log that are taken along.
 const MAX_LOG_LINES: i64 = 20_000;
-/// The most bytes of one file. What is beyond them is cut off at the beginning.
+/// The most Events of the namespace that are requested.
+const MAX_EVENTS: u32 = 5_000;
+/// The port on which a node serves its metrics.
+const METRICS_PORT: u16 = 9090;
+/// The most bytes of one file. A longer file loses its beginning.
 const MAX_FILE_BYTES: usize = 16 << 20;
 
 /// Where the archive goes.
@@ -63,17 +67,20 @@ struct Bundle {
 }
 
 impl Bundle {
+    /// Adds a text file, cut to its last [`MAX_FILE_BYTES`] and redacted.
     fn text(&mut self, name: &str, text: &str) {
         let text = self.redactor.text(tail(text, MAX_FILE_BYTES));
         self.files.push((name.into(), text.into_bytes()));
     }
 
+    /// Adds a pod's log, and notes the error if a part of it could not be read.
     fn log(&mut self, name: &str, (lines, missing): (Vec<Line>, Option<Error>)) {
         let lines = lines.iter().map(|line| format!("{} {}\n", line.at, line.text));
         self.text(&format!("logs/{name}.log"), &lines.collect::<String>());
         self.missing.extend(missing.map(|error| error.to_string()));
     }
 
+    /// Adds Kubernetes objects as one redacted JSON file.
     fn objects(&mut self, name: &str, mut objects: Vec<Value>) -> Result<(), Error> {
         objects.iter_mut().for_each(|object| self.redactor.object(object));
         let text = serde_json::to_vec_pretty(&objects)?;
@@ -81,6 +88,7 @@ impl Bundle {
         Ok(())
     }
 
+    /// Returns the value of `response`, or notes `what` as missing and returns `None`.
     fn read<T>(&mut self, what: &str, response: Result<T, impl std::fmt::Display>) -> Option<T> {
         match response {
             Ok(value) => Some(value),
@@ -106,7 +114,8 @@ fn tail(text: &str, max_bytes: usize) -> &str {
 pub async fn write(scope: &Scope, args: &Report, snapshot: &Snapshot) -> Result<PathBuf, Error> {
     let mut bundle = Bundle { redactor: Redactor::new()?, files: Vec::new(), missing: Vec::new() };
     let status_report = status_report(snapshot);
-    bundle.text("status.txt", &page(&status_report, snapshot.now, false));
+    let colour = false;
+    bundle.text("status.txt", &page(&status_report, snapshot.now, colour));
     bundle.text("status.json", &serde_json::to_string_pretty(&status_report)?);
     resources(scope, snapshot, &mut bundle).await?;
     events(scope, &args.name, &mut bundle).await?;
@@ -176,7 +185,18 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
         }
     }
 
-    // The API server leaves the values out. Annotations may repeat them.
+    secret_names(scope, snapshot, bundle).await
+}
+
+/// Adds the names of the Secrets that carry the cluster's label, or that its spec names.
+///
+/// Only metadata is requested, so the API server leaves the values out. The annotations are dropped
+/// too, because they may repeat the values.
+async fn secret_names(
+    scope: &Scope,
+    snapshot: &Snapshot,
+    bundle: &mut Bundle,
+) -> Result<(), Error> {
     let secrets = scope.api::<Secret>();
     let everything = ListParams::default();
     let secrets = limited("listing Secrets", secrets.list_metadata(&everything)).await;
@@ -188,7 +208,7 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
             let label = secret.metadata.labels.as_ref().and_then(|labels| labels.get(CLUSTER));
             label == Some(&name) || named.contains(&secret.metadata.name.as_deref())
         });
-        let named = |secret: &kube::core::PartialObjectMeta<Secret>| {
+        let summary = |secret: &kube::core::PartialObjectMeta<Secret>| {
             json!({
                 "name": secret.metadata.name,
                 "labels": secret.metadata.labels,
@@ -196,12 +216,12 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
                 "owners": secret.metadata.owner_references,
             })
         };
-        bundle.objects("secrets", secrets.items.iter().map(named).collect())?;
+        bundle.objects("secrets", secrets.items.iter().map(summary).collect())?;
     }
     Ok(())
 }
 
-/// Returns the Secrets that a spec names. They belong to its user.
+/// Returns the Secrets that a spec names. The user creates them, so they may lack the label.
 fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     let gateway = spec.api.as_ref();
     let tls = gateway.and_then(|api| api.tls.as_ref()?.secret_name.as_deref());
@@ -214,16 +234,20 @@ fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     named.filter(Option::is_some).collect()
 }
 
+/// Adds the Events about the cluster `name`, oldest first.
 async fn events(scope: &Scope, name: &str, bundle: &mut Bundle) -> Result<(), Error> {
     let api = scope.api::<Event>();
-    let everything = ListParams::default().limit(5_000);
+    let everything = ListParams::default().limit(MAX_EVENTS);
     let events = limited("listing Events", api.list(&everything)).await;
     let Some(events) = bundle.read("Events", events) else { return Ok(()) };
 
-    let part = format!("{name}-");
+    // The cluster's objects are named `NAME-...`, and its volume claims `data-NAME-...`.
+    let prefix = format!("{name}-");
     let concerns_cluster = |event: &Event| {
         let object = event.involved_object.name.as_deref().unwrap_or_default();
-        object == name || object.starts_with(&part) || object.starts_with(&format!("data-{part}"))
+        object == name
+            || object.starts_with(&prefix)
+            || object.starts_with(&format!("data-{prefix}"))
     };
     let mut lines: Vec<(Option<Timestamp>, String)> =
         events.items.iter().filter(|event| concerns_cluster(event)).map(event_line).collect();
@@ -233,6 +257,7 @@ async fn events(scope: &Scope, name: &str, bundle: &mut Bundle) -> Result<(), Er
     Ok(())
 }
 
+/// Returns the time by which an Event is sorted, and its line.
 fn event_line(event: &Event) -> (Option<Timestamp>, String) {
     let last = event.last_timestamp.as_ref().map(|time| time.0);
     let at = last.or_else(|| event.event_time.as_ref().map(|time| time.0));
@@ -252,10 +277,11 @@ fn event_line(event: &Event) -> (Option<Timestamp>, String) {
     (at, line)
 }
 
+/// Adds each node's log, metrics and status.
 async fn nodes(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) {
     let api = &scope.api::<Pod>();
     let read = snapshot.pods.iter().flat_map(|pods| pods.iter()).map(|(name, pod)| async move {
-        let metrics = from_port(scope, name, 9090, "/metrics").await;
+        let metrics = from_port(scope, name, METRICS_PORT, "/metrics").await;
         (name, of_pod(api, pod, None, MAX_LOG_LINES).await, metrics)
     });
     for (name, log, metrics) in join_all(read).await {
@@ -276,6 +302,7 @@ async fn nodes(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) {
     }
 }
 
+/// Adds the operator's pods and their logs.
 async fn of_operator(scope: &Scope, operator: &Operator, bundle: &mut Bundle) -> Result<(), Error> {
     let api: Api<Pod> = Api::namespaced(scope.client.clone(), &operator.namespace);
     let of_operators = ListParams::default().labels(OPERATOR);
@@ -305,6 +332,7 @@ fn pack(
     written
 }
 
+/// Writes `files` into `file` as a .tar.gz, below `directory`.
 fn fill(
     file: File,
     directory: &str,

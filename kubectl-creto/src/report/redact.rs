@@ -9,7 +9,7 @@ use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 /// The text in the place of a secret.
-pub const BLACK: &str = "[removed]";
+pub const REDACTED: &str = "[removed]";
 
 /// Texts that are secrets by their shape. What the group `keep` holds stays.
 const SHAPES: [&str; 5] = [
@@ -27,7 +27,10 @@ const SHAPES: [&str; 5] = [
 /// Names whose values are secrets.
 const NAMES: &str = r"(?i:passw(?:or)?d|passphrase|secret|token|api[_-]?key|access[_-]?key|private[_-]?key|credential|signature|seed)";
 
-/// The text between such a name and its value, and the value.
+/// What follows such a name: a separator, and then the value.
+///
+/// Each pattern closes the group `keep` after the separator. [`Redactor::new`] opens that group
+/// before the name, so only the value is replaced.
 const VALUES: [&str; 4] = [
     // "name": "some words", and name: Some("some words").
     r#"["']?\s*[=:]\s*(?:Some\()?")(?:[^"\\\n]|\\.)+"#,
@@ -60,11 +63,11 @@ impl Redactor {
     pub fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for shape in &self.shapes {
-            let black = |found: &Captures<'_>| {
-                format!("{}{BLACK}", found.name("keep").map_or("", |keep| keep.as_str()))
+            let replacement = |found: &Captures<'_>| {
+                format!("{}{REDACTED}", found.name("keep").map_or("", |keep| keep.as_str()))
             };
             if shape.is_match(&text) {
-                text = shape.replace_all(&text, black).into_owned();
+                text = shape.replace_all(&text, replacement).into_owned();
             }
         }
         text
@@ -86,28 +89,29 @@ impl Redactor {
     fn named(&self, values: &mut Map<String, Value>) {
         for (name, value) in values.iter_mut() {
             if self.names.is_match(name) {
-                *value = BLACK.into();
+                *value = REDACTED.into();
             }
         }
     }
 
+    /// Redacts `value` and everything inside it.
     fn value(&self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.text(text),
             Value::Array(items) => items.iter_mut().for_each(|item| self.value(item)),
             Value::Object(fields) => {
-                // Of the object itself, or of the pods that it makes.
+                // The annotations of the object itself, or of a pod template in it.
                 if let Some(annotations) =
                     fields.get_mut("annotations").and_then(Value::as_object_mut)
                 {
                     annotations.remove(LAST_APPLIED);
                     self.named(annotations);
                 }
-                // A variable of a container.
-                let named = fields.get("name").and_then(Value::as_str);
-                let secret = named.is_some_and(|name| self.names.is_match(name));
-                if secret && fields.get("value").is_some_and(Value::is_string) {
-                    fields.insert("value".into(), BLACK.into());
+                // A container's environment variable has the form `{ name, value }`.
+                let name = fields.get("name").and_then(Value::as_str);
+                let is_secret = name.is_some_and(|name| self.names.is_match(name));
+                if is_secret && fields.get("value").is_some_and(Value::is_string) {
+                    fields.insert("value".into(), REDACTED.into());
                 }
                 fields.values_mut().for_each(|field| self.value(field));
             }
@@ -150,7 +154,7 @@ mod tests {
         ] {
             let clean = redactor.text(&text);
             assert!(!clean.contains(SECRET), "{clean}");
-            assert!(clean.contains(BLACK), "{clean}");
+            assert!(clean.contains(REDACTED), "{clean}");
             // The address keeps its host without the mark of the credentials.
             assert!(clean.contains(stays.trim_start_matches('@')), "{clean}");
         }

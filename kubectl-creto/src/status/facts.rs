@@ -16,29 +16,30 @@ use std::collections::BTreeMap;
 /// Describes the last verified backup, a newer unfinished one, and the state of the archive.
 pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
     let newest = snapshot.backups.as_ref().ok().and_then(|backups| backups.last());
-    let phase = newest.and_then(|backup| {
+    let unfinished = newest.and_then(|backup| {
         let status = backup.status.as_ref()?;
         let phase = status.phase.as_deref().filter(|phase| *phase != "Completed")?;
         let reason =
             status.message.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
         Some(format!("; {} is {phase}{reason}", backup.name_any()))
     });
-    let mut phase = phase.unwrap_or_default();
+    let mut details = unfinished.unwrap_or_default();
 
     let archive = status.archive.as_ref();
     if let Some((sequence, until)) =
         archive.and_then(|archive| archive.sequence.zip(archive.archived_until.clone()))
     {
-        phase +=
+        details +=
             &format!("; archived up to sequence {sequence}, {} ago", ago(snapshot.now, until.0));
     }
-    phase.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
+    details.extend(archive.and_then(|archive| archive.trash.as_ref()).map(trash));
     let first_expiry = archive.and_then(|archive| archive.first_expiry.as_ref());
-    phase.extend(first_expiry.map(|time| format!("; the first records expire from {} on", time.0)));
+    details
+        .extend(first_expiry.map(|time| format!("; the first records expire from {} on", time.0)));
 
     match &status.last_backup {
         Some(last) => format!(
-            "{} is {} old and verified, up to sequence {}{phase}",
+            "{} is {} old and verified, up to sequence {}{details}",
             last.name,
             ago(snapshot.now, last.time.0),
             last.sequence
@@ -46,7 +47,7 @@ pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String
         None if snapshot.cluster.spec.backup.is_none() => {
             "none: spec.backup is not set, so the chain is lost if all volumes are lost".into()
         }
-        None => format!("none was verified yet{phase}"),
+        None => format!("none was verified yet{details}"),
     }
 }
 
@@ -86,9 +87,10 @@ fn volumes(snapshot: &Snapshot) -> String {
         Ok(claims) => claims,
         Err(_) => return "not known".into(),
     };
-    let retired =
+    // A retired claim is that of a validator which has left the chain.
+    let is_retired =
         |claim: &&PersistentVolumeClaim| claim.labels().contains_key("cretoai.io/retired-in-epoch");
-    let used: Vec<_> = claims.iter().filter(|claim| !retired(claim)).collect();
+    let used: Vec<_> = claims.iter().filter(|claim| !is_retired(claim)).collect();
 
     let mut sizes: BTreeMap<String, usize> = BTreeMap::new();
     let mut unbound = Vec::new();
@@ -142,6 +144,7 @@ pub(super) fn keys(snapshot: &Snapshot, status: &CretoClusterStatus) -> String {
 /// Returns the validators whose keys are older than the requested rotation, once that is due.
 pub fn keys_to_rotate(cluster: &CretoCluster, now: Timestamp) -> Vec<String> {
     let rotation = &cluster.spec.keys.rotation;
+    // A rotation that is requested for a later time is not due yet.
     let Some(requested_at) =
         rotation.requested_at.as_ref().filter(|requested_at| requested_at.0 <= now)
     else {
@@ -151,6 +154,7 @@ pub fn keys_to_rotate(cluster: &CretoCluster, now: Timestamp) -> Vec<String> {
     let members = cluster.status.iter().flat_map(|status| &status.members);
     // In a chain of several owners, the validators of the others keep their keys.
     let ours = members.filter(|member| owner_of(&member.name) == cluster.name_any());
+    // Only a validator has a node id.
     let due = ours
         .filter(|member| member.node_id.is_some() && rotation.concerns(&member.name))
         .filter(|member| member.key_since.as_ref().is_some_and(|since| since.0 < requested_at.0));
@@ -189,10 +193,12 @@ pub(super) fn older_release(snapshot: &Snapshot, status: &CretoClusterStatus) ->
     };
 
     let running = status.version.as_ref()?;
-    (running.split(',').filter_map(numbers).min()? < numbers(newest)?).then(|| {
-        format!(
-            "validators and backups run {running}, but {program} is {newest}; spec.image upgrades \
-             them"
-        )
-    })
+    let oldest_running = running.split(',').filter_map(numbers).min()?;
+    if oldest_running >= numbers(newest)? {
+        return None;
+    }
+    Some(format!(
+        "validators and backups run {running}, but {program} is {newest}; spec.image upgrades \
+         them"
+    ))
 }

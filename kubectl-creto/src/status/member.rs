@@ -52,7 +52,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Returns true if its process surely does not run.
+    /// Returns true if the member's process surely does not run. A terminating pod's still may.
     pub const fn is_down(&self) -> bool {
         matches!(&self.failure, Some(failure) if !matches!(failure, PodFailure::Leaving))
     }
@@ -118,11 +118,13 @@ fn failure(pod: &Pod) -> Option<PodFailure> {
         return Some(PodFailure::Unscheduled(message));
     }
 
+    // Until the kubelet reports on the container, the pod's phase is all that is known.
     let Some(container) = container(pod) else {
         let phase = status.phase.clone().unwrap_or_default();
-        let runs = phase == "Running";
-        return (!runs)
-            .then(|| PodFailure::Waits(phase, status.message.clone().unwrap_or_default()));
+        if phase == "Running" {
+            return None;
+        }
+        return Some(PodFailure::Waits(phase, status.message.clone().unwrap_or_default()));
     };
 
     let state = container.state.as_ref()?;
@@ -141,9 +143,13 @@ fn failure(pod: &Pod) -> Option<PodFailure> {
     })
 }
 
-/// Returns why any pod of the cluster does not start, in the words of Kubernetes.
+/// Returns why a pod, which need not be a member, does not start, in the words of Kubernetes.
 pub(super) fn stuck(pod: &Pod, now: Timestamp) -> Option<String> {
-    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    if pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+
+    let status = pod.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
     let unscheduled = conditions
         .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
@@ -151,6 +157,7 @@ pub(super) fn stuck(pod: &Pod, now: Timestamp) -> Option<String> {
         return unscheduled.message.clone();
     }
 
+    // Every container waits while it is being created, so that counts only after `START_LIMIT`.
     let is_late = pod.creation_timestamp().is_some_and(|at| now.duration_since(at.0) > START_LIMIT);
     let containers = [&status.init_container_statuses, &status.container_statuses];
     containers.into_iter().flatten().flatten().find_map(|container| {
@@ -183,6 +190,7 @@ pub(super) fn members(
     let names: BTreeSet<String> =
         status.members.iter().map(|recorded| recorded.name.clone()).chain(pods).collect();
     let mut names: Vec<String> = names.into_iter().collect();
+    // Shorter names come first, so that `prod-2` precedes `prod-10`.
     names.sort_by_key(|name| (name.len(), name.clone()));
     names.iter().map(|name| member(name, snapshot, status, agreed_facts, is_fresh)).collect()
 }
@@ -196,42 +204,31 @@ fn member(
     is_fresh: bool,
 ) -> Member {
     let recorded = status.members.iter().find(|recorded| recorded.name == name);
-    let pods = snapshot.pods.as_ref().ok();
-    let pod = pods.and_then(|pods| pods.get(name));
-    let failure = match (pods, pod) {
-        // Another owner runs this member, so its pod is not in this cluster.
-        (Some(_), None) if owner_of(name) == snapshot.cluster.name_any() => {
-            Some(PodFailure::Absent)
-        }
-        (_, Some(pod)) => failure(pod),
-        (_, None) => None,
+    // What the operator has recorded about a member's state counts only while it is current.
+    let current = if is_fresh { recorded } else { None };
+    let node_status = snapshot.node_statuses.get(name).and_then(|response| response.as_ref().ok());
+    let pod = snapshot.pods.as_ref().ok().and_then(|pods| pods.get(name));
+
+    let failure = member_failure(name, snapshot);
+    let (state, takes_part) = match (&failure, current, node_status) {
+        (Some(failure), ..) => (failure.label().to_owned(), false),
+        (None, Some(current), _) => (current.role.clone(), current.role == "Validator"),
+        (None, None, Some(node)) => (format!("{:?}", node.role), is_voting(node)),
+        (None, None, None) => ("Unknown".to_owned(), false),
     };
 
-    let node_status =
-        snapshot.node_statuses.get(name).and_then(|node_status| node_status.as_ref().ok());
-    let leader = agreed_facts.term.as_ref().map_or(&status.leader, |term| &term.leader);
+    // A sequence is the number of a record, and the head is the chain's newest record.
     let head =
         agreed_facts.head.as_ref().map(|head| saturating_i64(head.sequence)).max(status.sequence);
-    let at = node_status.map(|node_status| saturating_i64(node_status.sequence));
-    let lag = match (head, at) {
-        (Some(head), Some(at)) => Some((head - at).max(0)),
-        _ => recorded.and_then(|recorded| recorded.lag).filter(|_| is_fresh && failure.is_none()),
+    let lag = match (head, node_status) {
+        (Some(head), Some(node)) => Some((head - saturating_i64(node.sequence)).max(0)),
+        _ if failure.is_none() => current.and_then(|current| current.lag),
+        _ => None,
     };
 
+    let leader = agreed_facts.term.as_ref().map_or(&status.leader, |term| &term.leader);
     let leads = failure.is_none() && leader.as_deref() == Some(name);
     let suspected = status.suspected.iter().any(|suspect| suspect == name);
-    let state = match (&failure, recorded, node_status) {
-        (Some(failure), ..) => failure.label().to_owned(),
-        (None, Some(recorded), _) if is_fresh => recorded.role.clone(),
-        (None, _, Some(node_status)) => format!("{:?}", node_status.role),
-        _ => "Unknown".to_owned(),
-    };
-    let takes_part = failure.is_none()
-        && match recorded {
-            Some(recorded) if is_fresh => recorded.role == "Validator",
-            _ => node_status.is_some_and(is_voting),
-        };
-    let restarts = pod.and_then(container).map_or(0, |container| container.restart_count);
 
     let mut notes = Vec::new();
     if leads {
@@ -241,9 +238,10 @@ fn member(
         notes.push("SUSPECTED: the chain holds proof that it violated the protocol".to_owned());
     }
     notes.extend(failure.as_ref().map(|failure| failure.message().to_owned()));
-    notes.extend(operator_notes(recorded, is_fresh, &failure, snapshot));
-    if is_fresh && failure.is_none() && node_status.is_some_and(|node_status| !node_status.ready) {
-        notes.extend(node_status.map(|node_status| node_status.waiting_for.clone()));
+    notes.extend(operator_notes(current, &failure, snapshot));
+    // A node that runs but is not ready says itself what it waits for.
+    if is_fresh && failure.is_none() && node_status.is_some_and(|node| !node.ready) {
+        notes.extend(node_status.map(|node| node.waiting_for.clone()));
     }
     notes.retain(|note| !note.is_empty());
     notes.dedup();
@@ -258,7 +256,7 @@ fn member(
             .map(|node_status| node_status.version.clone())
             .or_else(|| recorded.and_then(|recorded| recorded.version.clone())),
         key_since: recorded.and_then(|recorded| recorded.key_since.clone()),
-        restarts,
+        restarts: pod.and_then(container).map_or(0, |container| container.restart_count),
         leads,
         suspected,
         note: notes.join("; "),
@@ -266,21 +264,37 @@ fn member(
     }
 }
 
-/// Returns the operator's remarks about a member, unless its status is stale.
+/// Returns why the member `name` does not run. Returns `None` also if the pods could not be read.
+fn member_failure(name: &str, snapshot: &Snapshot) -> Option<PodFailure> {
+    let pods = snapshot.pods.as_ref().ok()?;
+    // A missing pod is a failure only if this CretoCluster runs the member. Another owner's member
+    // has no pod here.
+    let is_ours = owner_of(name) == snapshot.cluster.name_any();
+    match pods.get(name) {
+        Some(pod) => failure(pod),
+        None if is_ours => Some(PodFailure::Absent),
+        None => None,
+    }
+}
+
+/// Returns the operator's remarks about a member. `recorded` is `None` if its status is stale.
 fn operator_notes(
     recorded: Option<&MemberStatus>,
-    is_fresh: bool,
     failure: &Option<PodFailure>,
     snapshot: &Snapshot,
 ) -> Vec<String> {
-    let Some(recorded) = recorded.filter(|_| is_fresh) else { return Vec::new() };
+    let Some(recorded) = recorded else { return Vec::new() };
+
     let mut notes = Vec::new();
     if recorded.role != "Validator" && failure.is_none() {
         notes.extend(recorded.message.clone());
     }
     notes.extend(recorded.backfill_percent.map(|done| format!("copying older records ({done}%)")));
-    let truncated = recorded.first_sequence.filter(|_| recorded.history_truncated == Some(true));
-    notes.extend(truncated.map(|first| format!("no peer supplied records before {first}")));
+    if recorded.history_truncated == Some(true)
+        && let Some(first) = recorded.first_sequence
+    {
+        notes.push(format!("no peer supplied records before {first}"));
+    }
     let since = recorded.absent_since.as_ref();
     notes.extend(since.map(|since| format!("absent for {}", ago(snapshot.now, since.0))));
     notes

@@ -44,6 +44,9 @@ const MAX_LEASE_AGE: SignedDuration = SignedDuration::from_secs(20);
 /// While the chain advances, an active operator writes the status more often than this.
 const MAX_STATUS_AGE: SignedDuration = SignedDuration::from_secs(60);
 
+/// The protocol version that is assumed if the status names none.
+const FIRST_PROTOCOL: u32 = 1;
+
 /// The state of one cluster and the next steps. `status -o json` prints it as it is.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -195,6 +198,8 @@ pub fn status_report(snapshot: &Snapshot) -> StatusReport {
     let waits = waits(&status, snapshot.now);
     let unknown = unknown_facts(snapshot, &status, &freshness, &members);
 
+    let storage_forecast = if is_fresh { status.storage.as_ref() } else { None };
+
     let mut report = StatusReport {
         namespace: snapshot.cluster.namespace().unwrap_or_default(),
         name: snapshot.cluster.name_any(),
@@ -204,7 +209,7 @@ pub fn status_report(snapshot: &Snapshot) -> StatusReport {
         chain: chain_position(&status, agreed_facts),
         members,
         backup: facts::backup(snapshot, &status),
-        storage: facts::storage(snapshot, status.storage.as_ref().filter(|_| is_fresh)),
+        storage: facts::storage(snapshot, storage_forecast),
         keys: facts::keys(snapshot, &status),
         operator: facts::operator(snapshot),
         older_release: facts::older_release(snapshot, &status),
@@ -259,7 +264,10 @@ fn validator_statuses<'a>(
     let statuses = snapshot.node_statuses.iter().filter_map(|(pod, response)| {
         let node = response.as_ref().ok()?;
         let is_same_chain = status.chain_id.is_none() || node.chain_id == status.chain_id;
-        is_same_chain.then_some((node_id(pod)?, node))
+        if !is_same_chain {
+            return None;
+        }
+        Some((node_id(pod)?, node))
     });
     statuses.collect()
 }
@@ -273,9 +281,10 @@ fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts
         return AgreedFacts::default();
     }
 
-    let protocol =
-        status.protocol_version.and_then(|version| u32::try_from(version).ok()).unwrap_or(1);
-    // In a chain of several owners, an owner may have fewer than w nodes. It trusts its own.
+    let protocol = status.protocol_version.and_then(|version| u32::try_from(version).ok());
+    let protocol = protocol.unwrap_or(FIRST_PROTOCOL);
+    // With `spec.members`, some validators run elsewhere, and this cluster may have fewer than `w`
+    // nodes. Its owner trusts its own nodes, so one report is enough.
     let w = match snapshot.cluster.spec.members {
         Some(_) => 1,
         None => Quorum::of_protocol(size, FaultModel::Byzantine, protocol).w,
@@ -291,7 +300,7 @@ fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts
     let ready_count = nodes.values().filter(|node| is_voting(node)).count();
 
     AgreedFacts {
-        decided_at: decided_at.filter(|_| agreement.head.is_some()),
+        decided_at: if agreement.head.is_some() { decided_at } else { None },
         head: agreement.head,
         term: agreement.term,
         ready_count: i32::try_from(ready_count).unwrap_or(i32::MAX),
@@ -308,13 +317,17 @@ fn freshness(
     status: &CretoClusterStatus,
     agreed_facts: &AgreedFacts,
 ) -> Freshness {
+    // `agreed_at` is when the operator last saw the nodes agree. The status lags if the chain has
+    // advanced, and the operator has had time to record that but has not.
     let agreed_at = status.agreed_at.as_ref().map(|time| time.0);
     let chain_is_ahead = agreed_facts.head.as_ref().is_some_and(|head| {
         status.sequence.is_none_or(|recorded| saturating_i64(head.sequence) > recorded)
     });
     let status_is_old =
         agreed_at.is_none_or(|time| snapshot.now.duration_since(time) > MAX_STATUS_AGE);
-    let status_keeps_up = agreed_facts.head.is_some() && !(chain_is_ahead && status_is_old);
+    let status_lags = chain_is_ahead && status_is_old;
+    // Without a newest record on which the nodes agree, the status cannot be compared.
+    let status_keeps_up = agreed_facts.head.is_some() && !status_lags;
 
     match &snapshot.operator {
         Ok(operator) => match operator.renewed {
@@ -356,15 +369,21 @@ fn quorum_counts(
 
     let participating = if is_fresh {
         Some(quorum.participating)
+    } else if agreed_facts.any_responded {
+        Some(agreed_facts.ready_count)
     } else {
-        agreed_facts.any_responded.then_some(agreed_facts.ready_count)
+        None
     };
 
     // A member that is suspected of violating the protocol may stop at any moment.
     let suspected = i32::try_from(status.suspected.len()).unwrap_or(i32::MAX);
-    let may_fail = participating
-        .filter(|_| status.bootstrapped)
-        .map(|count| count.saturating_sub(suspected).saturating_sub(quorum.required).max(0));
+    let may_fail = match participating {
+        Some(count) if status.bootstrapped => {
+            Some(count.saturating_sub(suspected).saturating_sub(quorum.required).max(0))
+        }
+        // The count is unknown, or there is no chain yet.
+        _ => None,
+    };
 
     Counts { size: quorum.size, required: quorum.required, participating, may_fail }
 }
@@ -373,6 +392,7 @@ fn quorum_counts(
 fn headline_from_operator(status: &CretoClusterStatus) -> (&'static str, String) {
     let is_hibernated =
         condition(status, "Hibernated").is_some_and(|hibernated| hibernated.status == "True");
+    // A standby and a hibernated cluster take no writes, even if there is no condition Ready.
     let fallback = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
     let ready = condition(status, "Ready").map_or(fallback, |ready| match &*ready.status {
         "True" => "True",
@@ -405,12 +425,15 @@ fn headline_from_nodes(
     let down = i32::try_from(down).unwrap_or(i32::MAX);
     let too_few_run = snapshot.pods.is_ok() && size.saturating_sub(down) < required;
 
+    // `required` is 0 until the operator has reported a quorum.
+    let is_quorum_known = required > 0;
+
     match participating {
-        Some(ready) if ready >= required && required > 0 => {
+        Some(ready) if is_quorum_known && ready >= required => {
             let evidence = format!("{ready} of {size} validators report that they are ready");
             ("True", format!("{evidence}, {required} are needed; {staleness}"))
         }
-        _ if required > 0 && too_few_run => {
+        _ if is_quorum_known && too_few_run => {
             let evidence = format!("the pods of {down} of {size} validators do not run");
             ("False", format!("{evidence}, {required} are needed; {staleness}"))
         }

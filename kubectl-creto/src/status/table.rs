@@ -17,6 +17,7 @@ pub fn columns(rows: &[Vec<String>]) -> String {
         cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
     };
     let widths: Vec<usize> = (0..count).map(width).collect();
+
     let mut text = String::new();
     for row in rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
@@ -115,6 +116,7 @@ fn quorum(report: &StatusReport) -> String {
     }
     match counts.may_fail {
         None => {}
+        // The validators that do not respond may be voting out of this user's sight.
         Some(_) if participating < counts.required && report.ready == "Unknown" => {
             phrase += ": as seen from here, nothing is finalized";
         }
@@ -125,6 +127,8 @@ fn quorum(report: &StatusReport) -> String {
     phrase
 }
 
+/// Describes how far the chain has come. A sequence is the number of a record, an epoch is a period
+/// with one set of validators, and a view is a period with one leader.
 fn chain(report: &StatusReport, now: Timestamp) -> String {
     let chain = &report.chain;
     let Some(id) = &chain.id else { return "not bootstrapped yet".into() };
@@ -146,6 +150,7 @@ fn chain(report: &StatusReport, now: Timestamp) -> String {
     phrase
 }
 
+/// Returns the rows of the table of validators, with its header.
 fn members(report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
     let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
     let mut rows = vec![row(["POD", "HOST", "STATE", "LAG", "VERSION", "KEY", "RESTARTS", "NOTE"])];
