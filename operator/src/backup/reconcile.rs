@@ -100,10 +100,10 @@ async fn reconcile_backup(
         }
     }
 
-    if status.phase.as_deref() == Some(FAILED) {
-        if let Err(error) = delete_old_failures(context, &namespace, &backup.spec.cluster).await {
-            warn!(%error, "older failed CretoBackups stay until another one ends");
-        }
+    if status.phase.as_deref() == Some(FAILED)
+        && let Err(error) = delete_old_failures(context, &namespace, &backup.spec.cluster).await
+    {
+        warn!(%error, "older failed CretoBackups stay until another one ends");
     }
 
     // Requeue even after the final status: its write triggers no reconcile to delete the Jobs.

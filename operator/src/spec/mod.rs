@@ -566,10 +566,11 @@ fn check_validator_count(
 
     // The protocol has two validators only as a step between one and three. Two tolerate no fault,
     // because a decision needs both.
-    let starts_with_two = in_genesis == 2;
-    let has_too_many = pods + machines > MAX_MEMBERS;
-    if starts_with_two || has_too_many {
+    if in_genesis == 2 {
         return Err(SpecError::Count(in_genesis));
+    }
+    if pods + machines > MAX_MEMBERS {
+        return Err(SpecError::Count(pods + machines));
     }
     Ok(())
 }
