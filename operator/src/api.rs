@@ -36,6 +36,8 @@ where
 }
 
 /// Deletes a Job in the foreground, so that none of its pods runs beside those of the next one.
+///
+/// The UID precondition keeps it from deleting a newer Job of the same name.
 pub(crate) async fn delete_job(client: &Client, namespace: &str, job: &Job) -> kube::Result<()> {
     let preconditions = Preconditions { uid: job.uid(), resource_version: None };
     let parameters = DeleteParams::foreground().preconditions(preconditions);
@@ -75,6 +77,7 @@ pub(crate) async fn patch(
         Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
     let parameters = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
 
+    // `patch_metadata` only limits the response to the metadata. The patch may change any field.
     match api.patch_metadata(&key.name, &parameters, &Patch::Merge(patch)).await {
         Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
         result => result.map(drop),
@@ -84,6 +87,9 @@ pub(crate) async fn patch(
 /// Suspends a Job that only its sidecars keep active; see [`ObservedJob::stop_sidecars`].
 ///
 /// A failure is only logged, because the Job's result does not depend on the patch.
+///
+/// A sidecar that a webhook has injected keeps the pod running after the work has ended. The patch
+/// records the result of the work on the Job, and the suspension deletes the pod.
 pub(crate) async fn stop_sidecars(client: &Client, namespace: &str, job: &ObservedJob) {
     let key = Key { kind: Kind::Job, name: job.job.name_any() };
     if let Some(stop) = job.stop_sidecars()

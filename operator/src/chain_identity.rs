@@ -1,8 +1,9 @@
 //! The identity of a cluster's chain, and the errors that only a person can resolve.
 //!
-//! A chain is defined by its genesis, the signed list of its first validators. The admin key signs
-//! the genesis and each later change of the validators, which starts a new epoch. The control key
-//! authenticates the operator to the nodes.
+//! A chain is a ledger that a set of validators, the nodes that vote, keep together. It is defined
+//! by its genesis, the signed list of its first validators, and bootstrapping it means creating
+//! that genesis. The admin key signs the genesis and each later change of the validators, which
+//! starts a new epoch. The control key authenticates the operator to the nodes.
 //!
 //! In each reconcile, [`crate::cluster::identity`] derives these values from what was observed, and
 //! the builders in [`crate::resources`] read them.
@@ -23,10 +24,12 @@ pub struct ChainIdentity {
     /// Set if the admin key is missing or was swapped. The chain keeps running, but nobody can
     /// change its members.
     pub admin_key_lost: Option<TerminalError>,
-    /// True if no node has proven the newest epoch to this operator yet. That epoch may have other
-    /// admins than the newest one that the operator knows.
+    /// True if no node has proven the newest epoch to this operator yet, by showing the signed
+    /// changes that lead to it. That epoch may have other admin keys than the newest one that the
+    /// operator knows.
     pub admins_unproven: bool,
-    /// The admin key that is to replace the chain's present one, until the chain knows it.
+    /// The fingerprint of the admin key that is to replace the chain's present one. It is set until
+    /// the chain has accepted the new key.
     pub next_admin: Option<Hash>,
 }
 

@@ -1,5 +1,7 @@
-//! The wall clock, and conversions to Unix milliseconds, the unit of the nodes and of the
-//! disruption budget.
+//! The wall clock, and conversions to Unix milliseconds.
+//!
+//! That is the unit in which the nodes report times, and in which the operator works out whether a
+//! node has been ready for long enough that another one may restart.
 
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use std::{fmt, sync::Arc};

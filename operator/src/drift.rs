@@ -49,6 +49,9 @@ fn compare(path: &str, desired: &Value, live: &Value) -> Option<String> {
 }
 
 /// Describes the first field of `before` that is changed, missing or extra, compared with `after`.
+///
+/// `before` is an object that somebody has edited, and `after` is the same object once the operator
+/// has reverted the edit. So a field that only `before` has is one that the editor added.
 #[must_use]
 pub fn change(before: &Value, after: &Value) -> Option<String> {
     difference(after, before).or_else(|| added("", before, after))

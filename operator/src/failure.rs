@@ -2,10 +2,14 @@
 //!
 //! The message is quoted in other messages on its way to a condition, and may be cut. So whether a
 //! retry can succeed is decided once, where the error arises, and never read back from the text.
+//!
+//! A *rejection* is a failure that a retry does not fix: the API server refuses the request as
+//! invalid or forbidden, as for a quota or an admission policy.
 
 use cretoai_crds::conditions::{Rejection, RejectionReason};
 
-/// The prefix of a rejection in a message. Plugins up to 0.5 search for these words.
+/// The prefix of a rejection in a message. The kubectl plugin up to release 0.5 searches for these
+/// words, so they must not change.
 const REFUSES: &str = "the API server refuses";
 
 /// A failure to read, write or start something.

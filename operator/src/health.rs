@@ -3,6 +3,9 @@
 //! `/health` fails if the leader finishes no reconcile although CretoClusters exist, because a
 //! restart helps then. `/ready` fails while a watch fails, which a person should see and which a
 //! restart does not repair.
+//!
+//! Several operator pods may run. The leader is the one that holds the Lease, and only it
+//! reconciles.
 
 use crate::metrics::Metrics;
 use k8s_openapi::jiff::Timestamp;
@@ -148,6 +151,7 @@ impl Health {
             return Ok(());
         }
 
+        // A new leader gets the full time, counted from when it began to lead.
         let last = state.last_reconcile.map_or(leads_since, |ended| ended.max(leads_since));
         let silence = now.saturating_duration_since(last);
         if silence < LONGEST_SILENCE {

@@ -2,6 +2,9 @@
 //!
 //! The work ends when its container exits. An injected sidecar would keep the pod running for ever,
 //! so the operator then records the result on the Job and suspends it, which deletes the pod.
+//!
+//! The program in that container writes its result, or its error, as the termination message. A
+//! search Job looks for earlier ledgers in a bucket.
 
 use crate::failure::Failure;
 use k8s_openapi::{
@@ -22,13 +25,15 @@ pub(crate) const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 pub(crate) const CONTAINER: &str = "backup";
 /// The container that does the work in the pods of the backup CronJob.
 pub(crate) const REQUEST_CONTAINER: &str = "request";
-/// Annotation on a Job: the hash of all that its pod derives from the spec.
+/// Annotation on a Job: the hash of all that its pod derives from the spec of the CretoCluster. If
+/// the spec changes while the Job cannot run, as to correct an image, the Job is replaced.
 pub(crate) const REVISION: &str = "cretoai.io/revision";
 /// Annotation on a Job that was suspended to stop its sidecars: its [`Run`] and when that ended.
 pub(crate) const RESULT: &str = "cretoai.io/result";
 /// The reasons for which a container waits during a normal start.
 pub(crate) const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
-/// A kubelet removes a pod within this time after its grace period.
+/// A kubelet removes a pod within this time after the pod's termination grace period, whose end is
+/// the `deletionTimestamp`.
 const TERMINATION_SLACK: SignedDuration = SignedDuration::from_mins(1);
 
 /// The state of a Job's work.
@@ -36,7 +41,7 @@ const TERMINATION_SLACK: SignedDuration = SignedDuration::from_mins(1);
 pub enum Run {
     /// It is running or pending.
     Active,
-    /// It succeeded, with this termination message.
+    /// It succeeded, with this termination message. The message is empty if the pod is gone.
     Succeeded(String),
     /// It failed, for this reason.
     Failed(String),
@@ -66,6 +71,9 @@ impl ObservedJob {
         };
         let pods: Vec<Pod> = pods.iter().filter(is_own).cloned().collect();
 
+        // The state is taken from the first of these that has one: the result that was recorded
+        // when the Job was suspended, the conditions of the Job, and a working container that has
+        // exited beside a live sidecar.
         let recorded = job
             .annotations()
             .get(RESULT)

@@ -41,6 +41,8 @@
 //! - No single node is trusted about the state of the chain.
 //! - The operator's own actions never take the quorum from a chain that tolerates a fault.
 //! - Data is never replaced by an empty chain.
+//!
+//! The quorum is the number of validators that a decision needs. Without it the chain stops.
 
 mod api;
 pub mod backup;

@@ -2,6 +2,19 @@
 //!
 //! Every label value comes from a fixed list or names an existing CretoCluster, which bounds the
 //! number of series.
+//!
+//! Most gauges are about what a cluster keeps in its *destination*, the bucket for its backups:
+//!
+//! - Scheduled backups count once they are *verified*, that is, read back and checked.
+//! - The *archive* is all that the bucket holds of the ledger. A pod adds each new record to it
+//!   once the record is *certified* (signed by enough nodes), and merges these small uploads later.
+//! - Records *expire* when they are removed from the bucket for their age.
+//! - An *anchor* is a hash of the ledger's history, which *witnesses*, outside servers, cosign.
+//! - The *history reader* serves old records from the bucket.
+//! - A cluster is *superseded* if another one was restored from its backups and has taken over.
+//! - A *standby* is a cluster without a ledger that watches a bucket, and waits for a restore.
+//!
+//! The reconciles set the values. This module only declares them.
 
 use cretoai_serve::logging;
 use prometheus::{
@@ -17,7 +30,7 @@ pub struct Metrics {
     pub passes: IntCounterVec,
     /// The duration of a reconcile.
     pub seconds: Histogram,
-    /// Applied steps, by kind and result.
+    /// Applied steps, the single actions that a reconcile plans, by kind and result.
     pub steps: IntCounterVec,
     /// Whether this process leads.
     pub leader: IntGauge,
@@ -51,9 +64,9 @@ pub struct Metrics {
     pub standby_archived: IntGaugeVec,
     /// The permitted age of [`Self::standby_archived`].
     pub standby_max_age: IntGaugeVec,
-    /// CretoClusters that wait for a person.
+    /// CretoClusters with a problem that only a person can resolve.
     pub clusters_stuck: IntGauge,
-    /// 1 for each CretoCluster that hibernates.
+    /// 1 for each CretoCluster that hibernates: its pods are stopped, and its volumes stay.
     pub hibernated: IntGaugeVec,
     log_lines_dropped: IntCounter,
 }

@@ -3,6 +3,15 @@
 //! They are defined in one module, because the node, the charts and the documentation rely on them.
 //! "The genesis" below is the ConfigMap with the signed file that starts the chain. It may outlive
 //! the CretoCluster, so its annotations pass facts on to a later CretoCluster of the same name.
+//!
+//! The chain is the cluster's ledger. Its validators, the nodes that vote, are the pods of one
+//! StatefulSet, and an epoch is the period of one set of them. The gateway is the HTTP server
+//! between clients and validators. A key is stored as its seed, the random bytes from which the key
+//! pair is derived, and its fingerprint is the hash of the public key.
+//!
+//! A shared chain has several owners, each with its own CretoCluster and validators. They agree on
+//! the genesis and on each reconfiguration, a signed change of the validators, by exchanging files
+//! in a *ceremony*.
 
 use cretoai_crds::ceremony::{APPROVAL, OFFER, ORDER, SIGNATURE};
 use cretoai_types::MAX_MEMBERS;
@@ -36,10 +45,12 @@ pub const VALIDATORS: &str = "cretoai.io/validators";
 /// image keeps using it.
 pub const IMAGE: &str = "cretoai.io/image";
 /// Annotation on the Deployment of a gateway with maintenance windows: the default image that it
-/// was given. The template does not show that, because an edit or a webhook may have changed it.
+/// was given, which it keeps after an upgrade of the operator until a window opens. The template
+/// does not show that, because an edit or a webhook may have changed it.
 pub const DEFAULT_IMAGE: &str = "cretoai.io/default-image";
-/// Annotation on the genesis: `status.safeguards` as JSON. It binds a later CretoCluster that
-/// adopts the chain.
+/// Annotation on the genesis: `status.safeguards` as JSON. These are the protections in force, such
+/// as the encryption of backups. A later CretoCluster that adopts the chain cannot drop them by
+/// leaving them out of its spec.
 pub const SAFEGUARDS: &str = "cretoai.io/safeguards";
 /// Annotation on the genesis: the version of the nodes that bootstrapped the chain, from 0.3 on.
 pub const BOOTSTRAP_VERSION: &str = "cretoai.io/bootstrap-version";
@@ -48,6 +59,8 @@ pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
 /// Annotation on the StatefulSet: the hash of its pod template without inherited metadata or a
 /// required spread over zones. On a pod it is that hash and the pod's UID, and marks the pod as up
 /// to date whatever its revision.
+///
+/// A change of only those two parts thus restarts no validator.
 pub const BASE_TEMPLATE: &str = "cretoai.io/base-template";
 /// The well-known label with the zone of a Kubernetes node.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
@@ -277,7 +290,8 @@ impl Names {
         labels
     }
 
-    /// Names the Secret with every backup key that the operator has seen.
+    /// Names the key ring: the Secret with every key for encrypting backups that the operator has
+    /// seen, so that older backups stay readable after a change of the key.
     #[must_use]
     pub fn key_ring(&self) -> String {
         cretoai_crds::Backup::key_ring(&self.cluster)

@@ -4,6 +4,12 @@
 //! A reconcile polls the nodes through it while it observes, and instructs them while it applies
 //! its steps. An epoch is the period of one set of validators, and a reconfiguration is the signed
 //! change that ends it. A learner is a node that copies the chain without voting.
+//!
+//! The validators are the nodes that vote on the chain, the ledger. The genesis is the signed file
+//! that starts it, and a new node waits until it is given one. Each node has its own key, which it
+//! proves in the TLS handshake, and the operator proves the cluster's control key. A request to a
+//! `Contact` fails unless the node has the expected key. A request to a bare address accepts any
+//! key.
 
 use crate::names::METRICS_PORT;
 use async_trait::async_trait;
@@ -57,8 +63,9 @@ pub struct Contact {
 pub trait NodeClient: Send + Sync {
     /// Requests the attestation of the node at `address`, and returns it with the node's key.
     ///
-    /// The attestation is verified to come from that key and to cover `nonce`. In it the node
-    /// agrees to be a validator of the chain `chain_name`.
+    /// An attestation is the node's signed statement of which pod it is. It is verified to come
+    /// from that key and to cover `nonce`. In it the node agrees to be a validator of the chain
+    /// `chain_name`.
     async fn attest(
         &self,
         address: SocketAddr,
@@ -68,6 +75,8 @@ pub trait NodeClient: Send + Sync {
 
     /// Makes a node that waits for its genesis send datagrams to `peers`, which wait too. Returns
     /// for each peer the length of the longest datagram that it responded to, or 0.
+    ///
+    /// This tests the network before a chain starts, because validators talk over UDP.
     async fn datagrams(&self, from: &Contact, peers: &[SocketAddr]) -> Result<Vec<u16>, NodeError>;
 
     /// Gives the node its genesis. With `learner`, the node follows a chain that it is no member
@@ -90,7 +99,8 @@ pub trait NodeClient: Send + Sync {
         self.identify(address).await.map(|(key, status)| (key, status.into()))
     }
 
-    /// Fetches the ends of the epochs from `first` on. Each carries its own proof.
+    /// Fetches the ends of the epochs from `first` on, by which the operator follows the changes of
+    /// the validators. Each carries its own proof, so the node need not be trusted.
     async fn epoch_ends(
         &self,
         address: SocketAddr,
@@ -100,13 +110,19 @@ pub trait NodeClient: Send + Sync {
     /// Lets the holders of `learners` connect to the node and copy the chain.
     async fn admit_learners(&self, to: &Contact, learners: &[PublicKey]) -> Result<(), NodeError>;
 
-    /// Permits the node to replace its records with a snapshot, while `sequence` is its newest.
+    /// Permits the node to discard its records and start again from a snapshot, a copy of the state
+    /// that it gets from other nodes. The permission holds only while `sequence` is the number of
+    /// its newest record, so a repeated request deletes no later ones.
     async fn rejoin(&self, to: &Contact, sequence: u64) -> Result<(), NodeError>;
 
-    /// Restricts the node's client port to the holder of `key`, or with `None` opens it to all.
+    /// Restricts the node's client port to the gateway, the HTTP server in front of the nodes,
+    /// whose key has the fingerprint `key`. With `None`, it opens the port to all.
     async fn admit_gateway(&self, to: &Contact, key: Option<Hash>) -> Result<(), NodeError>;
 
     /// Requests the consent to a reconfiguration from the node whose key `change` adds.
+    ///
+    /// Returns the node's signature. If the change makes the node a validator, it also returns a
+    /// `Ready`, a recent hash of the chain by which the node shows that it has caught up.
     async fn consent(
         &self,
         of: &Contact,
@@ -114,7 +130,8 @@ pub trait NodeClient: Send + Sync {
         change: &Change,
     ) -> Result<(Option<Ready>, Signature), NodeError>;
 
-    /// Requests a validator's next key, and the signatures of both its keys on the rotation.
+    /// Requests the key that is to replace a validator's present one, and the signatures of both
+    /// keys on that rotation.
     async fn rotate(
         &self,
         of: &Contact,
@@ -135,13 +152,15 @@ pub trait Connector: Send + Sync {
     /// If the key cannot be used.
     fn connect(&self, control: &SecretKey) -> Result<Arc<dyn NodeClient>, NodeError>;
 
-    /// Returns a client for the archive of the node at `address`, which must prove the key `node`
-    /// if one is given.
+    /// Returns a client for the archive of the node at `address`, the interface through which a
+    /// backup reads its records and a restore writes them. The node must prove the key with the
+    /// fingerprint `node` if one is given.
     fn archive(&self, control: SecretKey, address: SocketAddr, node: Option<Hash>)
     -> ArchiveClient;
 
-    /// Reads `path` from the status port of a gateway, archiver or history reader. Returns `None`
-    /// if its image has no such route.
+    /// Reads `path` from the status port of a pod that is not a node: a gateway, the archiver
+    /// (which uploads new records to the bucket) or a history reader (which serves old ones from
+    /// there). Returns `None` if its image has no such route.
     async fn pod_status(&self, ip: IpAddr, path: &str) -> anyhow::Result<Option<Value>>;
 }
 
@@ -183,6 +202,8 @@ async fn with_timeout<T>(
     Ok(response.map_err(|_| NodeError::Timeout(address))??)
 }
 
+// No call below is recursive: `ControlClient` has inherent methods of the same names, and those
+// take precedence. This implementation only adds the timeout.
 #[async_trait]
 impl NodeClient for ControlClient {
     async fn attest(

@@ -3,6 +3,10 @@
 //!
 //! It calls the same builders as a reconcile, so a change of a manifest or of a default reaches
 //! those tests. The operator itself does not use it.
+//!
+//! The nodes keep the chain, a ledger that starts with a signed file, the genesis. The gateway is
+//! the HTTP server in front of them. The archiver uploads new records to the backup bucket, and the
+//! history reader serves old ones from there.
 
 use crate::{
     chain_identity::ChainIdentity,
@@ -32,6 +36,10 @@ use std::{net::Ipv4Addr, sync::Arc};
 /// The two Jobs of a backup have `{node}`, `{nodeKey}`, `{id}` and `{chainHash}` in place of what
 /// the operator learns only when it starts them.
 ///
+/// The recovery file is the user's copy of the cluster's keys. Until it is saved, a new cluster
+/// with a generated backup key refuses writes and uploads nothing. `gateway_key` is the fingerprint
+/// of the key with which the gateway authenticates to the nodes.
+///
 /// # Errors
 /// The resource is invalid, or the operator would withhold one of its settings.
 pub fn objects(
@@ -50,7 +58,9 @@ pub fn objects(
         timing: Timing::PRODUCTION,
     };
 
-    // Fake the status of a bootstrapped cluster, on which some builders depend.
+    // Fake the status of a bootstrapped cluster, on which some builders depend. The condition and
+    // `safeguards` say that the backup key is saved, so that writes and backups are allowed. No API
+    // server assigns a UID here, so the chain ID stands in for it.
     let saved = json!({
         "type": "RecoveryFileCurrent", "status": "True", "reason": "Saved", "message": "",
         "lastTransitionTime": "2026-01-01T00:00:00Z",
@@ -69,6 +79,8 @@ pub fn objects(
     Ok(objects)
 }
 
+/// Renders the objects of the nodes and of the gateway, as for a healthy cluster in which no
+/// rollout or other change is under way.
 fn nodes_and_gateway(
     cluster: &Cluster,
     settings: &Settings,
@@ -115,6 +127,9 @@ fn secret(name: &str, data: &Value) -> Value {
 /// Returns the Secret with each client's token, and the one with the list of all clients.
 fn client_secrets(cluster: &Cluster) -> Vec<Value> {
     let name = &cluster.names.cluster;
+    // Tokens are derived from a secret seed and a nonce. Tests need no secrecy, so the UID is the
+    // seed and the name of the client is the nonce. `None` and 0 are the earlier token and the
+    // time.
     let seed = cluster.uid.as_bytes();
     let issue = |spec: &ApiClient| clients::advance(spec, None, seed, 0, spec.name.clone());
     let list = ClientList { clients: cluster.clients().map(issue).collect(), ..Default::default() };
@@ -138,8 +153,11 @@ fn backup_workloads(cluster: &Cluster, settings: &Settings, chain_id: &str) -> R
     let mut objects = vec![json!(builder.upload(0, &source)), json!(verification)];
 
     let Some(continuous) = cluster.continuous() else { return Ok(objects) };
+    // These variables make the archiver remove old records from the bucket. The empty list stands
+    // for the CretoBackups, of which there are none.
     let expiry = expiry::max_age_days(cluster).map(|days| expiry::setting(cluster, days, &[]));
     let expiry = expiry.transpose().map_err(anyhow::Error::msg)?.unwrap_or_default();
+    // The hashes only go into annotations, whose change makes Kubernetes replace the pods.
     let digests = (Hash::ZERO, Hash::ZERO);
     let mut desired =
         Vec::from(deployments::archiver(&builder, continuous, digests, &expiry, None));

@@ -16,6 +16,7 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 /// If the text is invalid or never fires, such as on the 31st of February.
 pub fn cron(text: &str) -> Result<Crontab, cronexpr::Error> {
     let schedule = parse(text)?;
+    // Only the error matters: a schedule that never fires has no next time after 1970.
     schedule.find_next(MakeTimestamp::from_second(0)?)?;
     Ok(schedule)
 }
@@ -86,7 +87,8 @@ pub fn for_cron_job(text: &str) -> String {
     format!("{minute} {hour} {day} {month} {translated}")
 }
 
-/// Expands a weekday, or a range of weekdays, that ends on Sunday as day 7.
+/// Expands a weekday, or a range of weekdays, that ends on Sunday as day 7: `5-7` becomes `5,6,0`.
+/// Returns `None` for any other item, which needs no translation.
 fn up_to_sunday(item: &str) -> Option<String> {
     let number = |day: &str| {
         let named = WEEKDAYS.iter().position(|name| name.eq_ignore_ascii_case(day));
@@ -107,6 +109,7 @@ fn up_to_sunday(item: &str) -> Option<String> {
 
 /// Parses five cron fields or a macro, without checking that the schedule ever fires.
 fn parse(text: &str) -> Result<Crontab, cronexpr::Error> {
+    // Rewrite what a CronJob accepts into plain fields for the parser. `?` means the same as `*`.
     let text = for_cron_job(text).replace('?', "*").to_ascii_uppercase();
     let fields = match text.as_str() {
         "@YEARLY" | "@ANNUALLY" => "0 0 1 1 *",

@@ -15,7 +15,8 @@ fn probe_response(verdict: Result<(), HealthError>) -> (StatusCode, String) {
     }
 }
 
-/// Serves on `listener` until `stop` completes. Readiness does not depend on leadership.
+/// Serves on `listener` until `stop` completes. An operator pod that waits for the leader lease is
+/// ready too.
 ///
 /// # Errors
 /// If the listener fails.

@@ -1,6 +1,9 @@
 //! The intervals that decide how soon the operator acts, with presets for production and for tests.
 //!
 //! Timeouts are not among them, because a test on a busy host needs those at their full length.
+//!
+//! A validator is one of the pods that vote on a cluster's ledger, whose records are numbered by
+//! their sequence. The archiver is the pod that uploads new records to the backup bucket.
 
 use cretoai_roster::budget::LEAST_MS;
 use std::time::Duration;
@@ -8,13 +11,17 @@ use std::time::Duration;
 /// The operator's waits and polling intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// A validator must be ready for this many milliseconds before another one is disrupted.
+    /// A validator must be ready for this many milliseconds before the operator disrupts another
+    /// one, as by a restart.
     pub min_ready_ms: u64,
     /// The reconcile interval of a cluster that is starting, changing or missing a validator.
     pub reconcile_changing: Duration,
-    /// The reconcile interval of a settled cluster, and the delay after a failed reconcile.
+    /// The reconcile interval of a settled cluster (one that is not starting, changing or missing a
+    /// validator), and the delay after a failed reconcile.
     pub reconcile: Duration,
-    /// The interval at which an idle cluster's nodes are polled. Watches report pods sooner.
+    /// The interval at which an idle cluster's nodes are polled. A cluster is idle if its last
+    /// reconcile had nothing to do, and the poll then replaces the reconcile. Watches report
+    /// changes of pods sooner.
     pub poll_idle: Duration,
     /// The minimum interval between status writes that only advance sequence numbers. It is shorter
     /// than [`Self::reconcile`], so that every periodic reconcile may write.
@@ -23,11 +30,13 @@ pub struct Timing {
     pub check_credentials: Duration,
     /// The interval at which a healthy archiver is polled.
     pub poll_healthy_archiver: Duration,
-    /// The interval at which a lagging, failing or draining archiver is polled.
+    /// The interval at which an archiver is polled that lags, fails, or drains: uploads the last
+    /// records before the cluster stops its pods.
     pub poll_archiver: Duration,
     /// The reconcile interval of an unfinished CretoBackup.
     pub reconcile_backup: Duration,
-    /// The interval at which a cluster's backup schedule and pruning limit are checked.
+    /// The interval at which a cluster's backup schedule is checked, and its pruning limit: up to
+    /// which record the nodes may delete old ones, because a backup has them.
     pub check_backups: Duration,
 }
 

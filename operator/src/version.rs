@@ -1,7 +1,8 @@
 //! Decides which releases the operator manages: its own, the previous one and all later ones.
 //!
-//! An older image gets the reason `ImageTooOld`. No chain is created with it, and no record is
-//! pruned or expires until `spec.image` is upgraded. Backups go on.
+//! An older image gets the reason `ImageTooOld` in the status. No chain (ledger) is created with
+//! it, and until `spec.image` is upgraded, no old record is deleted: neither pruned from the nodes
+//! nor expired from the bucket. Backups go on.
 
 use cretoai_crds::CretoClusterStatus;
 
@@ -25,6 +26,9 @@ pub(crate) fn too_old_message(subject: &str, field: &str) -> String {
 }
 
 /// Returns the release of the image that all nodes ran last, which backup pods run too.
+///
+/// `status.image` is that image, and `image_version` its release. `status.version` is what the
+/// nodes report now.
 pub(crate) fn of_nodes(status: &CretoClusterStatus) -> Option<&str> {
     // A new cluster has no `status.image` yet, and runs the image of its spec.
     let version = if status.image.is_some() { &status.image_version } else { &status.version };

@@ -3,6 +3,10 @@
 //! An upload Job holds no key of the cluster. It gets a key of its own, and the operator uses the
 //! control key, with which it authenticates to the nodes, to open one node's archive for that key.
 //! The archive is the node's records, as the Job reads them.
+//!
+//! A key is stored as its seed, the 32 random bytes from which the key pair is derived, and is
+//! named by its fingerprint, the hash of the public key. A sequence is the position of a record in
+//! the chain.
 
 use super::{
     observe,
@@ -36,6 +40,7 @@ pub(super) enum StepError {
     Unavailable(String),
 }
 
+/// Executes the step of a plan. An upload is no such step, and is started by `upload`.
 pub(super) async fn apply(
     context: &Context,
     builder: &JobBuilder<'_>,
@@ -73,6 +78,10 @@ async fn create_job(client: &Client, job: &Job) -> Result<(), StepError> {
 }
 
 /// Opens the archive of a node, and creates the Job that reads it. Returns the name of that node.
+///
+/// `number` counts the attempts, `sources` are the nodes to try, and `reaches` is the sequence that
+/// the backup must reach. `has_quorum` says whether enough validators (the nodes that vote) are up
+/// to add records. `control` is `None` if its Secret has no usable key.
 pub(super) async fn upload(
     context: &Context,
     builder: &JobBuilder<'_>,
@@ -93,11 +102,15 @@ pub(super) async fn upload(
     let opened = open_archive(context, sources, &control, &seed).await;
     let (source, archive, opened_at) = opened.map_err(StepError::Unavailable)?;
 
-    // Record what the validators say about the archive's end, which is known only once the archive
-    // is open. The result of the upload is later compared with this witness, to recognize a fork.
+    // A faulty node could serve a fork: a history that verifies, but is not the one that the other
+    // validators have. So record what they say about the archive's end, which is known only once
+    // the archive is open. The result of the upload is later compared with this witness. If the
+    // node does not tell its end, the witness has only the epoch, the current set of validators.
     let end = archive.progress().await.ok().map(|progress| progress.end);
     let (observation, nodes) = observe::chain(context, cluster).await?;
     let nodes = Vec::from_iter(nodes.iter().map(|(_, status)| status));
+    // A weak quorum is so many validators that at least one of them is honest. `owned` counts those
+    // that this operator runs, which are fewer than all if the chain has several owners.
     let weak_quorum = observation.view.quorum().w;
     let owned = observation.view.pods.len();
     let epoch = observation.view.epoch.as_deref();
@@ -107,6 +120,8 @@ pub(super) async fn upload(
         witness.survivors = nodes.iter().map(|node| (node.name.clone(), node.sequence)).collect();
     }
 
+    // The operator keeps nothing about an attempt in memory. Later reconciles read these
+    // annotations to judge the result of the Job.
     let mut job = builder.upload(number, &source);
     job.annotations_mut().insert(MIN_SEQUENCE.into(), reaches.to_string());
     job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
@@ -132,6 +147,7 @@ async fn open_archive(
             source.key.parse().map_err(|error| format!("{node} has no fingerprint: {error}"))?;
         let archive = context.connector.archive(control.clone(), source.address, Some(key));
 
+        // The time is taken before the request, so the archive has all that the node had by then.
         let opened_at = context.clock.now();
         match archive.open(reader.public_key().fingerprint()).await {
             Ok(()) => return Ok((source, archive, opened_at)),
@@ -155,6 +171,7 @@ pub(crate) async fn ensure_key(
         return Ok(Some(fresh));
     }
 
+    // The Secret exists, as after a reconcile that failed before it created the Job. Reuse its key.
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &builder.cluster.names.namespace);
     Ok(builder.seed(&secrets.get(name).await?))
 }

@@ -9,6 +9,10 @@
 //! - The state of a backup follows from its Jobs, so the operator may be killed at any moment.
 //! - A backup is Completed only once it is verified.
 //! - A node that fails costs one attempt, and not the backup.
+//!
+//! The chain is a cluster's ledger, and a node is one of the pods that store it. `progress` is the
+//! state machine of the attempts. `survivors` extends it for a chain with too few nodes left to add
+//! records, and `witness` checks that an upload has the history that the live nodes have.
 
 mod apply;
 mod observe;

@@ -1,5 +1,6 @@
 //! The observe step of a CretoBackup's reconcile: reads all that the plan depends on.
 //!
+//! A backup copies the chain, a cluster's ledger, from one of the nodes, the pods that store it.
 //! The nodes are polled separately, and only to start an upload or to report its progress.
 
 use crate::{
@@ -27,7 +28,8 @@ pub(super) struct Snapshot {
     pub(super) now: Timestamp,
     /// All CretoBackups of the cluster.
     pub(super) backups: Vec<CretoBackup>,
-    /// A cluster of this namespace that is being restored. It may need any backup.
+    /// A cluster of this namespace that is being restored. It may need any backup, so none is
+    /// removed from the bucket meanwhile.
     pub(super) restoring: Option<String>,
     /// The Jobs of this backup, by name.
     pub(super) jobs: BTreeMap<String, ObservedJob>,
@@ -55,6 +57,8 @@ pub(super) async fn observe(
         clusters.list(&all)
     )?;
 
+    // `spec.bootstrap` asks for a restore, and `status.bootstrapped` is set once the cluster has
+    // its chain. Clusters that cannot be parsed are skipped.
     let restoring =
         clusters.items.into_iter().filter_map(|cluster| cluster.0.ok()).find(|cluster| {
             cluster.spec.bootstrap.is_some()
@@ -63,6 +67,7 @@ pub(super) async fn observe(
         });
 
     let mut jobs = BTreeMap::new();
+    // `inspect` derives whether a Job runs, has succeeded or has failed, and what blocks it.
     for job in listed {
         jobs.insert(job.name_any(), inspect(client, namespace, job, &pods, now).await);
     }
@@ -92,11 +97,15 @@ pub(super) async fn chain(
     cluster: &Cluster,
 ) -> kube::Result<(Observation, Vec<(SocketAddr, NodeStatus)>)> {
     let Context { client, connector, states, .. } = context;
+    // An epoch is the period of one set of validators. The newest one that the operator has
+    // verified is kept in memory, and is shared with the reconcile of the cluster.
     let known_epoch = states.epoch(&cluster.uid);
     let observation =
         observe::observe(client, connector.as_ref(), &context.clock, cluster.clone(), &known_epoch)
             .await?;
 
+    // Every other kind of report means that the pod gave no status. A node that has another chain,
+    // or none yet, has nothing to back up.
     let nodes = Vec::from_iter(observation.view.reports.iter().filter_map(|(ordinal, report)| {
         let Report::Status(status) = report else { return None };
         let address = control_address(observation.view.pods.get(ordinal)?.ip?);
@@ -106,6 +115,9 @@ pub(super) async fn chain(
 }
 
 /// Describes how far an upload has read the archive of `node`, if that node responds.
+///
+/// The archive is the records that the node has opened for the upload Job, and each sequence is one
+/// record. The text is only for the status, so every error yields `None`.
 pub(super) async fn upload_progress(
     context: &Context,
     cluster: &Cluster,
@@ -115,6 +127,8 @@ pub(super) async fn upload_progress(
     let (address, status) = nodes.iter().find(|(_, status)| status.name == node)?;
     let key = status.key_fingerprint.parse().ok()?;
 
+    // The operator authenticates with the control key, and the node has to prove that it holds
+    // `key`. The sequence stays 0 until the Job has begun to read.
     let archive = context.connector.archive(observation.control?, *address, Some(key));
     let progress = archive.progress().await.ok().filter(|progress| progress.sequence > 0)?;
     Some(format!("has read {} of {} sequences", progress.sequence, progress.end))

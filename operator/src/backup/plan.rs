@@ -6,6 +6,13 @@
 //!
 //! A sequence is the position of a record in the chain. The chain has a quorum while enough
 //! validators are up to commit records. Without one, the remaining nodes are called survivors.
+//!
+//! A fork is a history that verifies, but is not the one that the live validators have. To
+//! recognize one, each upload Job carries a witness: what the validators reported when it began,
+//! such as their chain hash, the running hash over all records. A hold is an annotation by which a
+//! user forbids pruning a backup.
+//!
+//! The reconcile calls `validate`, then `plan`, and then `upload` if a new attempt is due.
 
 use super::{
     observe::Snapshot,
@@ -45,11 +52,12 @@ const FAILED_HISTORY_LIMIT: usize = 3;
 
 /// Why a backup does not proceed.
 pub(super) enum Halt {
-    /// No Job can start. The backup fails after [`MAX_WAIT`].
+    /// No Job can start, such as while the cluster is paused. The backup fails after [`MAX_WAIT`].
     Waiting(String),
     /// Another backup runs first. This one fails after [`MAX_WAIT`] too.
     Queued(String),
-    /// The backup has started, and its Job may still run.
+    /// The backup has started, and its Job may still run. Waiting alone does not fail it; only
+    /// `halt_if_blocked` does, for a Job whose pod is stuck.
     Blocked(String),
     /// The backup has failed for good.
     Failed(String),
@@ -57,8 +65,11 @@ pub(super) enum Halt {
 
 /// The one change that a reconcile makes, apart from starting an upload.
 pub(super) enum Step {
+    /// Starts a verification.
     CreateJob(Box<Job>),
+    /// Deletes a Job that is obsolete, or has been blocked for too long.
     DeleteJob(Box<Job>),
+    /// Deletes the CretoBackups of pruned backups, and old failed ones. This is the last step.
     DeleteBackups(Vec<CretoBackup>),
 }
 
@@ -76,11 +87,13 @@ pub(super) struct UploadPlan {
 
 /// What the Jobs of a backup have achieved.
 pub(super) struct Attempts {
+    /// One entry for each attempt, oldest first.
     pub(super) uploads: Vec<Upload>,
+    /// What is to happen next.
     pub(super) next: Next,
     /// What the validators reported when the newest upload began, by which a fork is recognized.
     witness: Witness,
-    /// The destination of the newest upload.
+    /// The destination (the bucket and its settings) of the newest upload.
     pub(super) destination: Destination,
 }
 
@@ -100,7 +113,8 @@ pub(super) struct Plan {
     pub(super) attempts: Option<Attempts>,
     /// Why a complete backup has pruned no older ones.
     pub(super) unpruned: Option<String>,
-    /// A warning that the verification has missed the period that the user has set for re-reading.
+    /// A warning that older objects in the bucket were not read again in time. Each verification
+    /// re-reads a share of them, so that all are checked within a period that the user has set.
     pub(super) reread_overdue: Option<String>,
 }
 
@@ -151,6 +165,8 @@ pub(super) fn validate(
             "the chain of CretoCluster {name} is not bootstrapped yet"
         )));
     };
+    // The operator has generated the key that encrypts the backups, and the user has no copy of it
+    // yet. Backups would be unreadable if the key were lost with the namespace.
     if cluster.holds_uploads() {
         let command = cluster.save_command();
         return Err(temporary_halt(
@@ -198,11 +214,13 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
     match &attempts.next {
         // Only an upload needs the nodes, so `upload` plans it once they are observed.
         Next::Upload { .. } => {}
+        // The upload has succeeded with the result `created`, and has no verification Job yet.
         Next::Verify { number, node, created } => {
             let mut job = verification(builder, snapshot, &attempts, *number, created);
             job.annotations_mut().insert(NODE.into(), node.clone());
             plan.step = Some(Step::CreateJob(Box::new(job)));
         }
+        // The verification has succeeded with the result `checked`.
         Next::Complete { created, checked, .. } => {
             plan.unpruned = pruning_blocker(builder.cluster, snapshot, &attempts.witness, created);
             let spec = builder.cluster.spec.backup.as_ref();
@@ -211,7 +229,9 @@ pub(super) fn plan(backup: &CretoBackup, builder: &JobBuilder<'_>, snapshot: &Sn
             plan.step =
                 Some(Step::DeleteBackups(expired(&snapshot.backups, &checked.pruned.backups)));
         }
+        // All attempts are used up.
         Next::Fail(reason) => plan.halt = Some(Halt::Failed(reason.clone())),
+        // An upload Job or a verification Job is active.
         Next::Uploads { .. } | Next::Verifies { .. } => {
             halt_if_blocked(&mut plan, backup, snapshot);
         }
@@ -280,12 +300,14 @@ pub(super) fn upload(
     let cluster = &view.cluster;
     let number = tried.len();
 
-    // Neither source is enough alone. One faulty node can claim to vote, and the condition
-    // lags behind the nodes, and is Unknown while too few of them respond.
+    // The chain has a quorum if a node says that it votes in one, and the Quorum condition of the
+    // cluster does not deny it. Neither is enough alone. One faulty node can claim to vote, and the
+    // condition lags behind the nodes, and is Unknown while too few of them respond.
     let some_node_votes = nodes.iter().any(|(_, status)| progress::votes(status));
     let is_quorum_lost = cluster.condition(QUORUM).is_some_and(|quorum| quorum.status == "False");
     let has_quorum = some_node_votes && !is_quorum_lost;
 
+    // The closure tells whether a node still backfills, that is, fetches old records that it lacks.
     let mut eligible = progress::sources(nodes, has_quorum, |name| {
         let history = cluster.names.ordinal(name).and_then(|ordinal| view.histories.get(&ordinal));
         history.is_some_and(|history| history.backfill_percent.is_some())
@@ -297,8 +319,9 @@ pub(super) fn upload(
         Some(source)
     });
 
-    // The backup must reach the last backup's end, and the checkpoint that `w` nodes report: a
-    // weak quorum, which is so many that at least one is honest.
+    // The backup must reach the last backup's end, and the checkpoint (a sequence that a quorum has
+    // signed) that `w` nodes report. `w` is a weak quorum: so many nodes that at least one is
+    // honest.
     let last = cluster.status.last_backup.as_ref().map_or(0, |backup| backup.sequence);
     let reaches = progress::checkpoint(nodes, view.quorum().w).max(last);
     UploadPlan { number, has_quorum, sources: sources.collect(), reaches }
@@ -306,6 +329,8 @@ pub(super) fn upload(
 
 /// Returns true if a finished backup has to delete this Job. A Job that was suspended to stop its
 /// sidecars never reaches its TTL.
+///
+/// Such a Job is recognized by the annotation `RESULT`, which is written when it is suspended.
 pub(super) fn is_leftover(backup: &CretoBackup, job: &Job) -> bool {
     job.annotations().contains_key(RESULT)
         && job.metadata.deletion_timestamp.is_none()
@@ -329,7 +354,8 @@ fn jobs_of<'a>(
 
 /// Returns a Job that has to be deleted before the backup proceeds.
 fn obsolete_job<'a>(builder: &JobBuilder<'_>, snapshot: &'a Snapshot) -> Option<&'a ObservedJob> {
-    // A verification without its upload would make the next such upload count as verified.
+    // Jobs are matched by the number in their names. If a verification outlived its upload, a new
+    // upload with that number would count as verified by it.
     let orphan = (0..MAX_ATTEMPTS).find_map(|number| match jobs_of(builder, snapshot, number) {
         [None, verify] => verify,
         _ => None,
@@ -371,15 +397,20 @@ fn attempts(builder: &JobBuilder<'_>, snapshot: &Snapshot) -> Attempts {
         let run = result.map_or_else(|| run.clone(), Run::Succeeded);
 
         // An upload that succeeded still counts as failed if it ends too early, or is of a fork.
+        // Without the annotation, the default lets every upload pass.
         let run =
             progress::require_sequence(run, annotation(job, MIN_SEQUENCE).unwrap_or_default());
         let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().evaluate(run);
+        // A failure after the node was removed, as in a rollout, counts only against the higher of
+        // the two limits on attempts.
         let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &snapshot.pods);
         Upload { node, run, check: verify.map(|job| job.run.clone()), is_lost }
     }));
 
     let newest = jobs.last().and_then(|[upload, _]| Some(&(*upload)?.job));
     let destination = newest.and_then(|job| annotation(job, LOCATION));
+    // The last sequence that each survivor has reported in any attempt. With a quorum there is
+    // none.
     let witnesses = jobs.iter().filter_map(|[upload, _]| annotation(&(*upload)?.job, WITNESS));
     let reported = Vec::from_iter(witnesses.flat_map(|witness: Witness| witness.survivors));
     Attempts {
@@ -406,8 +437,8 @@ fn verification(
     job.annotations_mut().insert(WITNESS.into(), json!(witness).to_string());
     job.annotations_mut().insert(UPLOADED.into(), json!(created).to_string());
 
-    // Tell the Job which backups of this chain and bucket are verified. It does not take the
-    // bucket's word for that.
+    // Tell the Job which backups of this chain and bucket are verified, because it need not replay
+    // the records of the newest one. It does not take the bucket's word for that.
     let verified = snapshot.backups.iter().flat_map(|backup| &backup.status).filter(|other| {
         other.verified_at.is_some()
             && other.chain_id.as_deref() == Some(builder.chain_id)
@@ -417,6 +448,8 @@ fn verification(
     let ids: BTreeSet<String> = verified.filter_map(|other| other.id.clone()).collect();
     jobs::set_listed(&mut job, &Vec::from_iter(ids));
 
+    // If the bucket has backups of conflicting histories, the one that ends at a hash which the
+    // live validators have confirmed overrules the others.
     let is_confirmed = witness.verdict(created) == Some(true);
     let confirmed = if is_confirmed { Some(created.chain_hash.as_str()) } else { None };
     jobs::set_retention_inputs(&mut job, confirmed, &held_ids(&snapshot.backups));

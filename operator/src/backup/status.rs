@@ -1,6 +1,19 @@
 //! The last step of a CretoBackup's reconcile: derives its status from the plan and its outcome.
 //!
 //! The status has a phase for people, and conditions that say the same to tools that use kstatus.
+//!
+//! The phases are Pending, Running (a Job uploads the chain from a node), Verifying (a second Job
+//! checks the upload), and then Completed or Failed. The two Jobs are one attempt, and a failed
+//! attempt is followed by another, which is Running again.
+//!
+//! A halt is a reason why the backup does not proceed:
+//!
+//! - `Waiting`: no Job can start.
+//! - `Queued`: another backup of the cluster runs first.
+//! - `Blocked`: the backup has started, and something holds it up.
+//! - `Failed`: it has failed for good.
+//!
+//! The first two turn into `Failed` here after `MAX_WAIT`, which is six hours.
 
 use super::{
     plan::{Attempts, Halt, MAX_WAIT, Plan},
@@ -37,6 +50,7 @@ pub(super) struct Outcome {
 /// Returns the new status. A backup that has waited for longer than [`MAX_WAIT`] fails here.
 pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> CretoBackupStatus {
     let Outcome { plan, started, progress, failure } = outcome;
+    // A rejection is a request that the API server refuses for a lasting reason, such as a quota.
     let rejection = failure.as_ref().map_or(plan.rejection, Failure::rejection);
     let mut status = backup.status.clone().unwrap_or_default();
     status.message = progress;
@@ -49,14 +63,16 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
         status.phase = Some(RUNNING.into());
         status.node = started;
         status.started_at.get_or_insert(Time(now));
-        // The backup of an earlier attempt was not verified.
+        // A new attempt begins. The status must not go on naming the backup of an earlier one,
+        // which was not verified.
         status.id = None;
         status.uploaded_at = None;
         status.place = None;
         status.destination = None;
     }
 
-    // A failed step counts as waiting, so it too fails the backup once the time is up.
+    // The time counts from the creation of the CretoBackup or from the last progress, whichever is
+    // later. A failed step counts as waiting, so it too fails the backup once the time is up.
     let since = plan.waiting_since.max(created_at(backup));
     let has_timed_out = since.is_some_and(|since| now.duration_since(since) > MAX_WAIT);
     let halt = failure.map(|failure| Halt::Waiting(failure.message)).or(plan.halt);
@@ -67,6 +83,7 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
         other => other,
     });
 
+    // Waiting for its turn is normal, so a queued backup does not count as blocked.
     let is_blocked = matches!(halt, Some(Halt::Waiting(_) | Halt::Blocked(_)));
     if is_blocked {
         status.blocked_since.get_or_insert(Time(now));
@@ -92,6 +109,10 @@ pub(super) fn derive(backup: &CretoBackup, outcome: Outcome, now: Timestamp) -> 
 }
 
 /// Records the state of the attempts. `unpruned` and `overdue` are notes for a completed backup.
+///
+/// `unpruned` says why outdated backups were left in the bucket, and `overdue` warns that older
+/// objects there were not read again in time. `created` and `checked` are the results that the
+/// upload Job and the verification Job printed.
 fn record_attempts(
     status: &mut CretoBackupStatus,
     attempts: Attempts,
@@ -100,11 +121,14 @@ fn record_attempts(
 ) {
     status.failures = progress::failures(&attempts.uploads);
     match attempts.next {
+        // An attempt is due, or none is left. `derive` records the start or the failure.
         Next::Upload { .. } | Next::Fail(_) => {}
+        // The upload Job is running.
         Next::Uploads { node } => {
             status.phase = Some(RUNNING.into());
             status.node = Some(node);
         }
+        // The upload has succeeded, and its verification is about to start or is running.
         Next::Verify { node, created, .. } | Next::Verifies { node, created } => {
             record_upload(status, node, &created, attempts.destination, now)
         }
@@ -116,6 +140,9 @@ fn record_attempts(
             status.verified_at = Some(Time(now));
             status.reread_overdue_bytes = checked.reread_overdue;
             status.missing_records.clone_from(&checked.missing_records);
+            // The archive is all that the bucket holds of the ledger. A node remembers the IDs of
+            // the archive on which it relies when it deletes old records. A complete archive may
+            // take the place of any other.
             status.archive_complete =
                 checked.archive.as_ref().map(|archive| archive.replaces_others);
             status.archive_ids =
@@ -138,6 +165,7 @@ fn record_upload(
     destination: Destination,
     now: Timestamp,
 ) {
+    // Every later reconcile comes here again, and keeps the time of the first.
     let end = status.uploaded_at.get_or_insert(Time(now)).0;
     let start = status.started_at.as_ref().map_or(end, |time| time.0);
 

@@ -1,9 +1,14 @@
 //! Decides when a backup of a chain without a quorum has read enough of the surviving nodes.
 //!
+//! A chain is a ledger of records, numbered by their sequence. It has lost its quorum when too few
+//! validators are left to add any, and those that are left are the survivors. Each attempt at a
+//! backup reads one of them, and proves the records that it finds by the validators' signatures.
+//!
 //! Each survivor may have different final records, and the one that reports the most may fail or
 //! lie. A backup therefore goes on while an unread survivor reports more records than are proved.
-//! Each attempt leaves its tail (the final records after the last checkpoint) in the bucket, and a
-//! restore takes the longest.
+//! Each attempt leaves its tail in the bucket, and a restore takes the longest. The tail is the
+//! final records after the last checkpoint, a sequence that a quorum has signed and at which a
+//! backup normally ends.
 
 use super::progress::{self, CreateOutput, MAX_ATTEMPTS, Next, Upload};
 
@@ -19,6 +24,8 @@ fn last_proved(created: &CreateOutput) -> u64 {
 /// reported records that no attempt proves.
 pub(super) fn next(uploads: &[Upload], reported: &[(String, u64)]) -> Next {
     let next = progress::next(uploads);
+    // `Upload` asks for a new attempt, and `Complete` and `Fail` would end the backup. In the other
+    // cases a Job is running or a verification is due, so the attempt is not over.
     let is_between_attempts =
         matches!(next, Next::Upload { .. } | Next::Complete { .. } | Next::Fail(_));
     if reported.is_empty() || !is_between_attempts {
@@ -32,9 +39,11 @@ pub(super) fn next(uploads: &[Upload], reported: &[(String, u64)]) -> Next {
     });
     let best =
         verified.clone().max_by_key(|(_, created, _)| (last_proved(created), created.sequence));
+    // While no attempt is verified, the usual rule decides whether to try again.
     let Some((node, mut created, checked)) = best else { return next };
 
     let last = last_proved(&created);
+    // A survivor counts as read only if an attempt that read it was verified.
     let ahead = reported.iter().filter(|(_, sequence)| *sequence > last);
     let is_unread = |name: &String| verified.clone().all(|(node, ..)| node != *name);
     let may_find_more = ahead.clone().any(|(name, _)| is_unread(name));

@@ -1,7 +1,12 @@
 //! Checks an uploaded backup against what the live validators reported when the upload began.
 //!
-//! An epoch is the period of one validator set. The keys of a closed epoch can sign a backup that
-//! verifies and is still a fork, so the operator collects evidence and stores it on the upload Job.
+//! The validators are the nodes that vote on the chain's records and sign them, and an epoch is the
+//! period of one validator set. The keys of a closed epoch can sign a backup that verifies and is
+//! still a fork: a history that the live validators do not have. So the operator collects evidence
+//! and stores it on the upload Job.
+//!
+//! The evidence is about the archive, the records that one node serves to that Job. It decides
+//! whether the backup counts, and whether older ones may be pruned (removed from the bucket).
 //!
 //! Invariant: nothing is pruned for a backup unless `w` validators report its chain hash, or a
 //! quorum of the current validators signed it. `w` is the size of a weak quorum, of which at least
@@ -26,7 +31,7 @@ pub(super) struct Witness {
     /// The pin of the current epoch, which identifies its validator set, and the sequence after
     /// which that epoch began.
     epoch: Option<(String, u64)>,
-    /// Without a quorum, the last sequence that each survivor reports.
+    /// If too few validators are left for a quorum, the last sequence that each of them reports.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) survivors: BTreeMap<String, u64>,
 }
@@ -40,6 +45,7 @@ impl Witness {
         epoch: Option<&ProvenEpoch>,
         end: Option<u64>,
     ) -> Self {
+        // A node reports the hash of its newest record, and those of a few `recent` ones.
         let agreed_hash = |end: u64| {
             let hashes = nodes.iter().filter_map(|node| {
                 let recent = node.recent.iter().find(|record| record.sequence == end);
@@ -51,8 +57,10 @@ impl Witness {
             Some((end, hashes.clone().find(is_agreed)?.clone()))
         };
 
-        // The operator's epoch counts as current if enough nodes are in it, and too few are past it
-        // to be believed. An owner with fewer than `w` nodes needs all of its own.
+        // `epoch` is the newest one that the operator has verified, and the chain may have moved
+        // on. It counts as current if `needed` nodes report it, and fewer than that report a later
+        // one, so that all of those may be lying. An owner with fewer than `w` nodes needs all of
+        // its own.
         let is_current = |epoch: &&ProvenEpoch| {
             let count = |ordering| {
                 nodes
@@ -75,10 +83,12 @@ impl Witness {
     /// Returns whether the backup is of the real chain, or `None` if the evidence does not decide.
     pub(super) fn verdict(&self, created: &CreateOutput) -> Option<bool> {
         let sequence = u64::try_from(created.sequence).ok()?;
+        // The best evidence is a hash for the very sequence at which the backup ends.
         if let Some((_, hash)) = self.end.as_ref().filter(|(end, _)| *end == sequence) {
             return Some(*hash == created.chain_hash);
         }
 
+        // Otherwise compare the current validators with those that signed the end of the backup.
         let ((pin, opened_at), signed_by) = self.epoch.as_ref().zip(created.signed_by.as_ref())?;
         if pin == signed_by {
             Some(true)
@@ -92,6 +102,9 @@ impl Witness {
     }
 
     /// Turns an upload of a fork into a failure, so that another node is tried.
+    ///
+    /// A successful `run` holds the JSON result of the upload Job. An undecided verdict lets it
+    /// pass.
     pub(super) fn evaluate(&self, run: Run) -> Run {
         if let Run::Succeeded(result) = &run
             && let Ok(created) = serde_json::from_str::<CreateOutput>(result)

@@ -99,8 +99,8 @@ impl Candidate {
         Self { leases, identity, timings, clock }
     }
 
-    /// Waits until the lease is acquired, and returns the instant from which it counts. Returns
-    /// `None` if `stop` completes first.
+    /// Waits until the lease is acquired, and returns the instant from which its duration counts.
+    /// Returns `None` if `stop` completes first.
     pub async fn acquire_unless(&self, stop: impl Future<Output = ()>) -> Option<Instant> {
         tokio::select! {
             since = self.acquire() => Some(since),
@@ -114,6 +114,9 @@ impl Candidate {
     }
 
     /// Retries until the lease is acquired, and returns when the successful attempt began.
+    ///
+    /// Other candidates start to count no earlier than the write arrives. By counting from before
+    /// it was sent, the leader steps down first, however long the request took.
     async fn acquire(&self) -> Instant {
         let mut seen = None;
         loop {
@@ -173,7 +176,8 @@ impl Candidate {
     /// Returns true if a lease with this content may be acquired.
     ///
     /// That is the case if it has no holder, is ours, or has not changed for the longer of our
-    /// duration and its own. `seen` tracks since when it has not changed.
+    /// duration and its own. The call also updates `seen`: content that differs from it is stored
+    /// there with the time `now`, which restarts the wait.
     fn free(&self, spec: &LeaseSpec, seen: &mut Option<ObservedLease>, now: Instant) -> bool {
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
         if holder.is_empty() || holder == self.identity {
@@ -198,6 +202,7 @@ impl Candidate {
     async fn attempt(&self, seen: &mut Option<ObservedLease>) -> Result<bool, kube::Error> {
         let Some(lease) = self.leases.get_opt(MANAGER).await? else {
             // Somebody deleted the lease. Its holder may go on acting until it would have expired.
+            // So the content that was last seen has to expire as if the lease still existed.
             let last = seen.as_ref().map(|seen| seen.spec.clone());
             if last.is_some_and(|last| !self.free(&last, seen, Instant::now())) {
                 return Ok(false);

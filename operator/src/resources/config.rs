@@ -1,7 +1,8 @@
 //! Renders the ConfigMap with the nodes' `node.toml` and the gateway's pin.
 //!
-//! The pin names the newest epoch, the period of one set of validators, that the operator has
-//! verified.
+//! The nodes keep the chain, a ledger of records, and those that vote are its validators. The
+//! gateway is the HTTP server in front of them. Its pin names the newest epoch, the period of one
+//! set of validators, that the operator has verified.
 
 use super::RenderParams;
 use crate::names::{API_PORT, CONTROL_PORT, METRICS_PORT, PEER_PORT};
@@ -68,6 +69,7 @@ fn bootstrap_peers(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String
 /// Returns true if the nodes must not prune, that is, delete old records, whatever the spec says.
 fn is_pruning_paused(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> bool {
     let cluster = params.cluster;
+    // The operator has generated the key that encrypts backups, and the user has no copy of it yet.
     // The backups of pruned records would be unreadable if the only copy of their key were lost.
     if cluster.has_unsaved_key() {
         return true;
@@ -78,8 +80,8 @@ fn is_pruning_paused(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> bool
         return !cluster.runs_supported_image();
     }
 
-    // The first backup of a restored chain reads all records of the chain before it, which are old
-    // and would be pruned at once.
+    // `spec.bootstrap` asks for a restore. The first backup of a restored chain reads all records
+    // of the chain before it, which are old and would be pruned at once.
     let is_restored = spec.bootstrap.is_some() || cluster.status.restored.is_some();
     let awaits_first_backup = spec.backup.is_some() && cluster.status.last_backup.is_none();
     is_restored && awaits_first_backup
@@ -93,8 +95,9 @@ fn retention_settings(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> Str
 
     if is_pruning_paused(params, spec) {
         if require_archived && params.cluster.limits_records() {
-            // A century prunes nothing. Without any limit, a node that is behind would refuse the
-            // snapshot that it needs, and the rollout would never end.
+            // A node that is too far behind catches up from a snapshot, a copy of the state without
+            // the older records. Without any limit, it would refuse the snapshot that it needs, and
+            // the rollout would never end. So it gets a limit of a century, which prunes nothing.
             lines.push_str("retention_hours = 876000\n");
         }
         return lines;
@@ -128,6 +131,8 @@ fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
     let records = retention_settings(params, spec);
     let pacing = consensus.max_decisions_per_second;
     let pacing = pacing.map(|limit| format!("max_decisions_per_second = {limit}\n"));
+    // With `spec.members`, some validators run outside of this cluster. `address` is where they
+    // reach its pods.
     let members = spec.members.as_ref().map(|members| {
         let address = members.address.as_ref();
         let nat =

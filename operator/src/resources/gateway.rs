@@ -1,8 +1,17 @@
 //! Renders the gateway's objects, and reads its state from the live ones.
 //!
-//! The gateway is the HTTP server between clients and validators. Unless it is disabled, it has a
-//! Deployment, a PodDisruptionBudget and a NetworkPolicy, which [`objects`] renders. The plan and
-//! the status call the functions that take `live`, the objects that this reconcile has observed.
+//! The gateway is the HTTP server between clients and validators, the nodes that keep the chain
+//! (the ledger). `spec.api` configures it. Unless it is disabled, it has a Deployment, a
+//! PodDisruptionBudget and a NetworkPolicy, which [`objects`] renders. The plan and the status call
+//! the functions that take `live`, the objects that this reconcile has observed.
+//!
+//! Clients use one Service, which moves to the gateway in stages:
+//!
+//! 1. The Deployment is created once the chain has its genesis, the signed file that starts it, and
+//!    the gateway has the key with which it authenticates to the nodes.
+//! 2. The Service selects the gateway instead of the nodes (`serves`).
+//! 3. Once all pods of the gateway require tokens (`requires_tokens`), the Service gets the type
+//!    that the spec asks for. Until then it is ClusterIP, so that no open ledger is exposed.
 
 use super::{
     Key, Kind, Owner, RenderParams, owner_of,
@@ -48,6 +57,9 @@ const GRACE_PERIOD_SECONDS: i64 = 30;
 /// The variable that admits callers without a token.
 const ANONYMOUS: &str = "CRETO_ANONYMOUS";
 /// The variable that makes the gateway refuse writes. Its value is the command that lifts that.
+///
+/// It is set for a new ledger until the user has saved a copy of the key that the operator
+/// generated to encrypt its backups.
 const UNSAVED_KEY: &str = "CRETO_UNSAVED_KEY";
 /// How long pods may be unavailable before the gateway counts as stalled. Kubernetes applies this
 /// deadline during a rollout, but waits for ever after one.
@@ -73,6 +85,9 @@ pub(crate) fn selector(names: &Names) -> BTreeMap<String, String> {
 }
 
 /// Returns the narrower selector of the Service and the PodDisruptionBudget.
+///
+/// It also requires the operator's `managed-by` label, so that a foreign pod is less likely to
+/// match. `retained_labels` names the nodes, and `selector` overrides that label.
 pub(crate) fn managed_selector(names: &Names) -> BTreeMap<String, String> {
     names.retained_labels().into_iter().chain(selector(names)).collect()
 }
@@ -137,6 +152,10 @@ pub fn has(cluster: &Cluster, live: &BTreeMap<Key, Value>, key: Hash) -> bool {
 
 /// Returns the default image that the gateway was last given, unless the gateway is stalled or has
 /// no ready pod.
+///
+/// The default image is the operator's, for a spec that names none. After an upgrade of the
+/// operator, the gateway keeps this one until a maintenance window opens. A gateway that does not
+/// work has nothing to keep.
 #[must_use]
 pub fn working_image<'a>(cluster: &Cluster, live: &'a BTreeMap<Key, Value>) -> Option<&'a str> {
     let deployment = live_deployment(cluster, live)?;
@@ -167,6 +186,8 @@ pub fn requires_tokens(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let volumes =
         live_deployment(cluster, live).and_then(|live| live.pointer("/spec/template/spec/volumes"));
     let mut volumes = volumes.and_then(Value::as_array).into_iter().flatten();
+    // Either volume holds a file of tokens: the one that the user supplies, or the one that the
+    // operator writes for `spec.api.clients`.
     volumes.any(|volume| matches!(volume["name"].as_str(), Some("tokens" | "clients")))
         && !has_variable(cluster, live, ANONYMOUS)
         && is_rolled_out(cluster, live)
@@ -214,8 +235,9 @@ pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<Strin
 /// Returns true if the client Service should select the gateway instead of the nodes.
 ///
 /// That is so once a gateway pod is ready, and from then on while the spec has a gateway. A cluster
-/// whose nodes are closed to clients selects the gateway from the start. It waits for a ready pod
-/// only if clients already use the nodes through the Service.
+/// whose nodes are closed to clients, because the gateway checks tokens or holds writes back,
+/// selects the gateway from the start. Such a cluster waits for a ready pod only if clients already
+/// use the nodes through the Service.
 #[must_use]
 pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let has_clients = cluster.status.bootstrapped
@@ -231,6 +253,8 @@ pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
 pub fn status(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<GatewayStatus> {
     let ready = deployment_number(live, cluster, "/status/readyReplicas");
     let replicas = cluster.spec.api.as_ref()?.replicas;
+    // The gateway is scaled to 0 while the cluster hibernates, or its chain is replaced by a
+    // restore.
     let replicas = if cluster.refuses_clients() { 0 } else { replicas };
     Some(GatewayStatus { replicas, ready: i32::try_from(ready).unwrap_or(i32::MAX) })
 }
@@ -388,14 +412,16 @@ fn volumes(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<Volume> {
 /// Returns the gateway's environment variables. The user's own come last.
 fn environment(params: &RenderParams<'_>, gateway: &Gateway) -> Vec<EnvVar> {
     let names = &params.cluster.names;
-    // Each validator has the name of its pod, even one that joins later.
+    // The gateway replaces `{name}` with the name of a validator. Each validator has the name of
+    // its pod, even one that joins later.
     let nodes = format!("https://{{name}}.{}.{}.svc:{API_PORT}", names.headless(), names.namespace);
     let mut env = vec![
         field("POD_NAME", "metadata.name"),
         variable("CRETO_GENESIS", format!("/etc/cretoai/genesis/{GENESIS_KEY}")),
         variable("CRETO_NODE_ADDRESS", nodes),
         variable("CRETO_KEY", format!("/etc/cretoai/key/{SEED_KEY}")),
-        // The gateway reloads the file, so an epoch change restarts no pod.
+        // The pin names the newest epoch (set of validators) that the operator has verified. The
+        // gateway reloads the file, so an epoch change restarts no pod.
         variable("CRETO_PIN_FILE", "/etc/cretoai/pin/pin"),
     ];
     let listen_ip = params.settings.listen_ip;
@@ -465,6 +491,8 @@ fn backup_variables(params: &RenderParams<'_>) -> Vec<EnvVar> {
     {
         env.push(variable("CRETO_FENCE", archiver));
         // A gateway that restarts while the bucket is down has no other source for the successors.
+        // Only `authentic` ones are passed: those that a holder of the backup key has recorded in
+        // the bucket.
         let successors = params.cluster.status.successors.iter().filter(|next| next.authentic);
         let mut successors = Vec::from_iter(successors.map(|next| next.chain_id.as_str()));
         successors.sort_unstable();

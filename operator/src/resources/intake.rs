@@ -1,17 +1,25 @@
 //! Renders the gateway's settings for the intake, its endpoint for log shippers.
 //!
-//! They are environment variables, not flags, so that an older gateway image ignores them and still
-//! starts. A list has one item per line.
+//! The gateway is the HTTP server in front of the ledger, and a shipper is an agent such as Fluent
+//! Bit that sends it log events. Each event is stored under a topic, a name that groups events, and
+//! `spec.api.intake` has the rules of each topic. The gateway's logs of its own requests and its
+//! named queries are set here too.
+//!
+//! The settings are environment variables, not flags, so that an older gateway image ignores them
+//! and still starts. A list has one item per line, and a rule of one topic has the form
+//! `topic=value`.
 
 use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
-/// The variable with the mode of `spec.api.accessRecord`.
+/// The variable with the mode of `spec.api.accessRecord`, which stores reads and refusals in the
+/// ledger itself.
 pub(crate) const ACCESS_RECORD: &str = "CRETO_ACCESS_RECORD";
-/// The variable with the topics that have `digestOnly`.
+/// The variable with the topics that have `digestOnly`: only a salted hash of each event is stored.
 pub(crate) const DIGEST_TOPICS: &str = "CRETO_INTAKE_DIGEST_TOPICS";
 
-/// Formats the linger time of `topic`, unless it has none.
+/// Formats the linger time of `topic`, for which requests wait to be stored together. Returns
+/// `None` if it is unset or 0.
 fn linger(topic: &IntakeTopic) -> Option<String> {
     topic.linger_ms.filter(|ms| *ms > 0).map(|ms| format!("{}={ms}ms", topic.name))
 }
@@ -22,9 +30,11 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let list = |item: fn(&IntakeTopic) -> Option<String>| {
         topics.iter().filter_map(item).collect::<Vec<_>>().join("\n")
     };
+    // Each pointer is a JSON Pointer to where the topic's events have that field.
     let fields = topics.iter().flat_map(|topic| {
         topic.fields().map(|(field, pointer)| format!("{}={field}:{pointer}", topic.name))
     });
+    // A sender is a named client, and its expected interval is its longest normal pause.
     let senders = gateway.intake.iter().flat_map(|intake| &intake.senders);
     let intervals = senders.map(|sender| format!("{}={}", sender.name, sender.expected_interval));
     let record = gateway.access_record.map_or("", |mode| match mode {
@@ -32,6 +42,7 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         AccessRecord::BestEffort => "bestEffort",
         AccessRecord::Off => "",
     });
+    // Profiles are YAML rules that say where each source's events have their fields.
     let profiles = gateway.intake.as_ref().and_then(|intake| intake.profiles.as_deref());
 
     let values = [
@@ -39,15 +50,19 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         (ACCESS_RECORD, record.to_owned()),
         ("CRETO_INTAKE_TOPICS", list(|topic| Some(topic.name.clone()))),
         (
+            // Where an event has its subject: what it is about, such as an order number.
             "CRETO_INTAKE_SUBJECTS",
             list(|topic| Some(format!("{}={}", topic.name, topic.subject.as_ref()?))),
         ),
         (DIGEST_TOPICS, list(|topic| topic.digest_only?.then(|| topic.name.clone()))),
         (
+            // The topics with an explicit `digestOnly: false`. Without that, the gateway refuses
+            // clear text in a topic whose newest entry is a digest, in case the rule was lost.
             "CRETO_INTAKE_CLEAR_TOPICS",
             list(|topic| (!topic.digest_only?).then(|| topic.name.clone())),
         ),
         (
+            // Where a JSON document has its array of events.
             "CRETO_INTAKE_EVENTS",
             list(|topic| Some(format!("{}={}", topic.name, topic.events.as_ref()?))),
         ),
@@ -66,6 +81,7 @@ pub(crate) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         })
     };
 
+    // The salt of the digests is secret, so the pod reads it from a Secret.
     let salt = gateway.intake.as_ref().and_then(|intake| intake.salt_secret_ref.clone());
     let salt = salt.map(|salt| {
         let secret = SecretKeySelector { name: salt.name, key: salt.key, optional: None };

@@ -2,6 +2,9 @@
 //!
 //! A reconcile keeps the desired and the live objects as JSON under such a [`Key`], so that it can
 //! compare and apply all kinds alike.
+//!
+//! A cluster's validators, or nodes, are the pods that keep its ledger (the chain), and `node.toml`
+//! is their configuration. Its gateway is the HTTP server between them and clients.
 
 use cretoai_crds::CretoBackup;
 use k8s_openapi::api::{
@@ -51,7 +54,8 @@ pub enum Kind {
     RoleBinding,
     /// The schedule of backups.
     CronJob,
-    /// A backup, search or restore. Of this and the following kinds, only the metadata is patched.
+    /// A backup, a restore, or a search of the bucket for earlier ledgers. Of this and the
+    /// following kinds, only the metadata is patched, except that a Job may also be suspended.
     Job,
     /// A validator.
     Pod,
@@ -85,6 +89,9 @@ impl Kind {
 
     /// Returns true if a replacement pod would be created from, or guarded by, an object of this
     /// kind.
+    ///
+    /// The operator restarts no validator while such an object is foreign or has failed to be
+    /// applied, because the new pod might not start, or might lack its protection.
     #[must_use]
     pub const fn precedes_replacement(self) -> bool {
         matches!(

@@ -1,5 +1,8 @@
 //! Renders the metadata of every object and template that the operator creates, so that all of them
 //! get `spec.inheritedMetadata`.
+//!
+//! That field of the CretoCluster has labels and annotations that the user wants on all its
+//! objects.
 
 use super::parts::{filled, owner};
 use crate::{names::retained_annotations, spec::Cluster};
@@ -17,6 +20,8 @@ pub(crate) fn template(cluster: &Cluster, labels: Map, annotations: Map) -> Obje
         annotations: filled(&annotations),
         ..ObjectMeta::default()
     };
+    // `except` drops the keys that the caller sets. `add_to` adds the others, and lists their keys
+    // in an annotation, so that they can be removed once the spec no longer has them.
     cluster.spec.inherited_metadata.except(&labels, &annotations).add_to(&mut metadata);
     metadata
 }
@@ -39,6 +44,9 @@ pub(crate) fn owned(cluster: &Cluster, name: &str, labels: Map) -> ObjectMeta {
 }
 
 /// Returns the metadata of an object that outlives the CretoCluster.
+///
+/// Such an object, like the admin key or the genesis, is needed to go on with the ledger. It has no
+/// owner, and its annotations keep Argo CD from deleting it.
 pub(crate) fn retained(cluster: &Cluster, name: &str) -> ObjectMeta {
     named(cluster, name, cluster.names.retained_labels(), retained_annotations())
 }

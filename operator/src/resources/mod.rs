@@ -8,6 +8,13 @@
 //! hash of what the operator rendered, and changes with the spec. [`ADMITTED`] is the hash of what
 //! the API server stored, after defaults and webhooks, and stops matching if somebody edits the
 //! object.
+//!
+//! The chain is the cluster's ledger, and its validators, the nodes that vote, are the pods of a
+//! StatefulSet. The gateway is the HTTP server between clients and validators.
+//!
+//! The operator updates an object by replacing it, not by server-side apply. If `is_up_to_date` is
+//! false, it sends the result of `replacement`, and `edited` tells whether that reverts somebody's
+//! edit.
 
 pub(crate) mod backup;
 mod config;
@@ -73,9 +80,11 @@ pub struct RenderParams<'a> {
     pub pod_count: usize,
     /// How many validators a decision needs.
     pub quorum: Quorum,
-    /// The number of participating validators that other owners of the chain run.
+    /// The number of validators that take part in decisions and are not pods of this cluster,
+    /// because other owners of the chain run them.
     pub others: usize,
-    /// The number of foreign pods that the PodDisruptionBudget counts as healthy.
+    /// The number of foreign pods, which have the validators' labels without being validators, that
+    /// the PodDisruptionBudget counts as healthy.
     pub foreign_pods: usize,
     /// The fingerprint of the gateway's key, if there is one.
     pub gateway_key: Option<Hash>,
@@ -84,7 +93,8 @@ pub struct RenderParams<'a> {
     pub gateway_pin: Option<EpochPin>,
     /// Whether the client Service selects the gateway instead of the nodes.
     pub gateway_serves: bool,
-    /// Whether the Service for clients stays ClusterIP, whatever the spec asks for.
+    /// Whether the Service for clients stays ClusterIP, whatever the spec asks for, because not all
+    /// pods of the gateway require tokens yet.
     pub service_waits: bool,
     /// The image that the pods of a running chain have now, if it is known.
     pub running_image: Option<&'a str>,
@@ -257,8 +267,10 @@ pub fn is_up_to_date(desired: &DesiredObject, live: &Value) -> bool {
 
 /// Returns the value of [`ADMITTED`] for `live`, the API server's version of `desired`.
 ///
-/// The operator's labels and annotations enter the hash only if they differ from the desired ones,
-/// as when an admission webhook has changed them.
+/// It is normally the hash of all but the metadata and the status. The operator's labels and
+/// annotations enter the hash only if they differ from the desired ones, as when an admission
+/// webhook has changed them. That version then counts as up to date, until either the live values
+/// or the desired object change.
 #[must_use]
 pub fn admitted(desired: &DesiredObject, live: &Value) -> String {
     let hash = admitted_hash(desired.key.kind, live);
@@ -290,7 +302,9 @@ pub(crate) fn short_hash(text: &str) -> String {
 
 /// Returns true if somebody else changed `live`, which the caller has found to be out of date.
 ///
-/// That is the case if the desired object is still the one that was last applied.
+/// That is the case if the desired object is still the one that was last applied. Then the operator
+/// has no change of its own to make, so the difference must be somebody's edit. An object without
+/// `ADMITTED` has no recorded state from which it could have been edited.
 #[must_use]
 pub fn edited(desired: &DesiredObject, live: &Value) -> bool {
     let is_desired_unchanged = match desired_hash(live) {
@@ -310,8 +324,8 @@ fn externally_set_fields(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// Returns the part of an object that only the operator may set: everything but its type, metadata,
-/// status and the fields that other controllers fill in.
+/// Returns the part of an object that is closed to others, so that only the operator may set it:
+/// everything but its type, metadata, status and the fields that other controllers fill in.
 #[must_use]
 pub fn closed(kind: Kind, object: &Value) -> Value {
     let mut closed = object.clone();
@@ -385,6 +399,8 @@ pub fn replacement(desired: &DesiredObject, live: &Value) -> Value {
     }
     // Remove the labels and annotations that came from the cluster's spec, so that one that the
     // user has deleted there goes away. Those that the spec still has are added again below.
+    // Two records tell which those are: `managedFields`, and the annotation `INHERITED_KEYS`, which
+    // lists the keys that came from `spec.inheritedMetadata`.
     let inherited = json!(InheritedMetadata::of(&metadata_of(live)));
     for list in ["labels", "annotations"] {
         if let Some(map) = metadata.get_mut(list).and_then(Value::as_object_mut) {

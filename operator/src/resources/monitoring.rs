@@ -1,12 +1,15 @@
 //! Renders the objects for the Prometheus Operator: monitors that scrape a cluster's nodes and
 //! gateway, and the chart's alerts. Each builder returns `None` unless `spec.monitoring` enables
 //! it.
+//!
+//! The nodes are the pods that keep the ledger, and the gateway is the HTTP server in front of
+//! them. The chart is the operator's Helm chart.
 
 use super::{Kind, RenderParams, gateway};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
-/// The alerting rules, which the chart installs for all clusters at once.
+/// The alerting rules. The chart can install the same file for all clusters at once.
 const RULES: &str = include_str!("../../../charts/creto-operator/monitoring/rules/nodes.yaml");
 
 /// Returns metadata with the labels by which a Prometheus selects its objects.

@@ -1,8 +1,13 @@
 //! Renders the Services of a cluster, and the NetworkPolicies of its validators.
 //!
-//! Clients use one Service, which selects the gateway, the HTTP server in front of the validators,
-//! or else the validators themselves. While a chain that lost its quorum is being replaced, these
-//! objects also fence it off, so that it acknowledges no more writes.
+//! The validators are the pods that vote on the chain, the ledger. It takes writes only while a
+//! quorum of them, as many as a decision needs, reach each other. Clients use one Service, which
+//! selects the gateway, the HTTP server in front of the validators, or else the validators
+//! themselves.
+//!
+//! A chain that has lost its quorum can be replaced by one that is restored from its backup.
+//! Meanwhile these objects fence the old chain off, so that it acknowledges no more writes, which
+//! the restored chain would lack.
 
 use super::{
     RenderParams, gateway,
@@ -34,8 +39,11 @@ const AWS_TYPE: &str = "service.beta.kubernetes.io/aws-load-balancer-type";
 /// Returns true if `service` requests an internal AWS load balancer with an annotation that the
 /// responsible controller ignores.
 ///
-/// The webhook that sets a default class acts only when a Service is created, and this one is
-/// created as ClusterIP.
+/// The legacy controller handles a Service that has neither a class nor `AWS_TYPE`, and would make
+/// it public. `api_service` therefore adds `AWS_INTERNAL` in this case.
+///
+/// The webhook of the AWS Load Balancer Controller does not help. It sets a default class only when
+/// a Service is created, and this one is created as ClusterIP.
 #[must_use]
 pub fn lacks_load_balancer_class(service: &GatewayService) -> bool {
     let annotation = |key: &str| service.annotations.get(key).map(String::as_str);
@@ -75,6 +83,7 @@ pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
     let names = &params.cluster.names;
     let mut metadata = params.metadata(&names.api());
     let mut kind = "ClusterIP";
+    // These labels select the validators.
     let mut selector = names.retained_labels();
     let mut traffic_policy = None;
     let mut class = None;
@@ -101,7 +110,8 @@ pub(super) fn api_service(params: &RenderParams<'_>) -> Service {
             }
         }
 
-        // Cloud load balancers recreate their target groups when the target port changes.
+        // Cloud load balancers recreate their target groups when the target port changes. So a live
+        // Service that names its target port by number keeps the number.
         let is_exposed =
             gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some();
         if is_exposed && params.numeric_target_port {
@@ -152,6 +162,7 @@ fn port(name: &str, port: u16, protocol: &str) -> ServicePort {
 /// Egress stays open, for DNS and peers.
 pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
     let names = &params.cluster.names;
+    // Without a serving gateway, the empty selector admits every pod of the namespace.
     let clients = if params.gateway_serves {
         selecting(gateway::selector(names))
     } else {
@@ -163,7 +174,8 @@ pub(super) fn policies(params: &RenderParams<'_>) -> [NetworkPolicy; 4] {
         namespace_selector: Some(label("kubernetes.io/metadata.name", namespace)),
         ..pods(label("app.kubernetes.io/name", MANAGER))
     };
-    // Other owners' nodes may connect from any address, because they have to prove their keys.
+    // With `spec.members`, some validators run outside of this cluster. They may connect from any
+    // address, because they have to prove their keys.
     let is_shared = params.cluster.spec.members.is_some();
     let peers = (!is_shared).then(|| pods(selecting(names.selector())));
 

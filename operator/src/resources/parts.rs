@@ -37,7 +37,8 @@ pub(crate) fn owner(cluster: &Cluster) -> OwnerReference {
     owned_by("CretoCluster", &cluster.names.cluster, &cluster.uid)
 }
 
-/// Returns a copy of a list or map, or `None` if it is empty.
+/// Returns a copy of a list, map or string, or `None` if it is empty. The API server omits empty
+/// fields, so a rendered object does too.
 pub(crate) fn filled<T: Clone + Default + PartialEq>(list: &T) -> Option<T> {
     (*list != T::default()).then(|| list.clone())
 }

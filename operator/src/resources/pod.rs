@@ -1,5 +1,8 @@
 //! Completes the pod template of every workload, so that each meets the restricted Pod Security
 //! Standard and follows `spec.podTemplate` and `spec.placement`.
+//!
+//! `spec.podTemplate` has the settings that all pods of a CretoCluster share, and `spec.placement`
+//! overrides the scheduling of each workload other than the validators.
 
 use super::{metadata, parts::filled};
 use crate::{
@@ -15,10 +18,15 @@ use std::collections::BTreeMap;
 /// The role of a pod, which selects its placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
+    /// A node that stores the ledger and votes. Only this workload has a persistent volume.
     Validator,
+    /// The HTTP server between clients and validators.
     Gateway,
+    /// Uploads new records to the backup bucket.
     Archiver,
+    /// Serves old records from that bucket.
     History,
+    /// A Job that works on backups, such as an upload or a restore.
     Job,
 }
 
@@ -40,6 +48,8 @@ pub(super) fn template(
     pod.automount_service_account_token.get_or_insert(false);
     pod.enable_service_links = Some(false);
     pod.security_context = Some(PodSecurityContext {
+        // This spares the kubelet from changing the group of every file on a validator's volume at
+        // each start.
         fs_group_change_policy: is_validator.then(|| "OnRootMismatch".into()),
         ..pod_security(settings)
     });
@@ -107,6 +117,7 @@ fn stateless_tolerations(own: &[Toleration]) -> Vec<Toleration> {
 /// Returns the security context of a pod. The kubelet gives the volumes to the pod's group, whether
 /// the operator or the platform chose it.
 pub(super) fn pod_security(settings: &Settings) -> PodSecurityContext {
+    // A platform such as OpenShift assigns the user and the group itself.
     let user = if settings.platform_users { None } else { Some(NODE_USER) };
     PodSecurityContext {
         run_as_non_root: Some(true),

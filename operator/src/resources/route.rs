@@ -44,10 +44,13 @@ struct ParentStatus {
 pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
     let route = cluster.spec.api.as_ref()?.service.route.as_ref()?;
     let name = cluster.names.api();
+    // The route would open the cluster to the outside, so the operator holds it back until the
+    // gateway authenticates its clients.
     let Some(live) = live else {
         return Some(format!("HTTPRoute {name} is created once the gateway's pods require tokens"));
     };
 
+    // A status that is missing or cannot be parsed counts as no report from any Gateway.
     let statuses = live.pointer("/status/parents").cloned().unwrap_or_default();
     let statuses: Vec<ParentStatus> = serde_json::from_value(statuses).unwrap_or_default();
     let generation = live.pointer("/metadata/generation").and_then(Value::as_i64);

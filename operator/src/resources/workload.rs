@@ -1,7 +1,9 @@
 //! Renders the validators' ServiceAccount, StatefulSet and PodDisruptionBudget.
 //!
-//! Each validator is one pod with one volume. A chain of `n` validators makes progress while a
-//! quorum of them runs, and tolerates `f` faulty ones.
+//! The validators are the nodes that store the chain, a ledger, and vote on its records. Each is
+//! one pod with one volume. A chain of `n` validators makes progress while a quorum of `q` runs,
+//! and tolerates `f` faulty ones: with 4 validators, `q` is 3 and `f` is 1. Other owners may run
+//! some of the `n` outside of this cluster.
 
 use super::{
     RenderParams, config, metadata,
@@ -63,7 +65,9 @@ pub(super) fn service_account(params: &RenderParams<'_>) -> ServiceAccount {
 pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudget {
     let names = &params.cluster.names;
     let quorum = params.quorum;
-    // `q` is the quorum. A chain that can spare more than `f` validators is sized to lose a zone.
+    // A chain that can spare more than `f` validators is sized to lose a zone, as with 6
+    // validators, where `q` is 4 and `f` is 1. The validators of `others` make up a part of those
+    // that stay.
     let staying = if quorum.tolerates_extra_absence() { quorum.n - 1 } else { quorum.q };
     let min_available = staying.saturating_sub(params.others) + params.foreign_pods;
 
@@ -81,6 +85,8 @@ pub(super) fn disruption_budget(params: &RenderParams<'_>) -> PodDisruptionBudge
 
 /// Renders the StatefulSet. Its pods start together, and only the operator replaces them, one at a
 /// time.
+///
+/// A cluster that hibernates has no pods, and keeps its volumes.
 pub(crate) fn stateful_set(params: &RenderParams<'_>) -> StatefulSet {
     let names = &params.cluster.names;
     StatefulSet {
@@ -115,6 +121,7 @@ fn claim(params: &RenderParams<'_>) -> PersistentVolumeClaim {
     let storage = &params.cluster.spec.storage;
     let mut labels = params.cluster.names.retained_labels();
     labels.insert(CLUSTER_UID.into(), params.identity.cluster_uid.clone());
+    // A claim template is immutable, so an existing StatefulSet keeps the size that it has.
     let size = Quantity(params.claim_size.unwrap_or(&storage.size).into());
 
     PersistentVolumeClaim {
@@ -148,6 +155,8 @@ fn pod_template(params: &RenderParams<'_>) -> PodTemplateSpec {
 
     let mut template =
         pod::template(cluster, settings, Workload::Validator, cluster.names.labels(), pod);
+    // The hash changes the template, and so restarts the pods, when `node.toml` changes in a way
+    // that a running node cannot reload.
     pod::annotate(&mut template, CONFIG_HASH, config::restart_hash(params));
     template
 }
@@ -209,6 +218,8 @@ fn constraints(params: &RenderParams<'_>) -> Vec<TopologySpreadConstraint> {
 
 fn container(params: &RenderParams<'_>) -> Container {
     let spec = &params.cluster.spec;
+    // The fingerprint of the control key, with which the operator authenticates to the node. Until
+    // that key exists, the value is all zeros, which matches no key.
     let control = params.identity.control.unwrap_or_default();
     Container {
         name: NODE_CONTAINER.into(),

@@ -1,4 +1,9 @@
 //! The operator's command line.
+//!
+//! The doc comments of `Arguments` are the text of `--help`. Several operator pods may run: the
+//! leader holds a Kubernetes Lease and reconciles, and the others are standbys. The nodes are the
+//! pods that keep a cluster's ledger, and port 9000 is where the operator controls them. A gateway
+//! is the HTTP server between clients and nodes.
 
 use crate::timing::Timing;
 use clap::Parser;

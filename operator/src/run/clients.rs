@@ -43,8 +43,8 @@ impl Clients {
             config.read_timeout = read_timeout;
             // The time counts from the request, not from when its connection became idle.
             config.reset_reader_on_write = true;
-            // The next reconcile retries. The library would repeat an eviction that a disruption
-            // budget forbids until the reconcile times out.
+            // Turn off kube's own retries, because the next reconcile retries. The library would
+            // repeat an eviction that a disruption budget forbids until the reconcile times out.
             config.default_retry = false;
 
             let builder = ClientBuilder::try_from(config)
@@ -55,6 +55,8 @@ impl Clients {
         Ok(Self {
             requests: build(Some(timeout))?,
             watches: build(None)?,
+            // Leader election times out each request itself. This is the longest such timeout, so
+            // it never cuts a request short.
             lease: build(Some(LeaseTimings::for_duration(MAX_LEASE_DURATION).request))?,
         })
     }

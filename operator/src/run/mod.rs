@@ -2,6 +2,9 @@
 //!
 //! [`run`] serves the probes, waits for the CretoCluster CRD and then for the leader lease, and
 //! runs the controllers until a signal arrives or the lease is lost.
+//!
+//! The lease is a Kubernetes Lease that one operator pod holds at a time. A scope is a namespace to
+//! watch, or `None` for all of them.
 
 mod args;
 mod clients;
@@ -82,6 +85,7 @@ pub async fn run(arguments: Arguments) -> Result<()> {
 async fn count(clusters: &[Api<CretoCluster>]) -> Option<usize> {
     let mut total: Option<usize> = None;
     for scope in clusters {
+        // Fetch one item only. The API server reports how many more there are.
         match scope.list_metadata(&ListParams::default().limit(1)).await {
             Ok(list) => {
                 let more = list.metadata.remaining_item_count;
@@ -114,12 +118,13 @@ async fn wait_for_crd(clusters: &[Api<CretoCluster>]) {
 }
 
 /// Periodically counts the CretoClusters, independently of the watches, so that a broken watch is
-/// noticed.
+/// noticed: the liveness probe fails if clusters exist and none is reconciled. It never returns.
 ///
 /// It also refreshes the gauges of unhealthy clusters, which no reconcile does once the last
 /// CretoCluster is gone.
 async fn count_periodically(clusters: &[Api<CretoCluster>], context: &Context) {
     loop {
+        // Despite their name, these two calls set gauges, from what the reconciles keep in memory.
         context.checks.count(&context.metrics);
         context.states.count(&context.metrics);
         if let Some(count) = count(clusters).await {
@@ -168,6 +173,8 @@ async fn lead(
         );
         join(clusters, backups)
     }));
+    // The controllers end after a signal, once their running reconciles have finished. If the lease
+    // is lost, they are dropped at once, because another operator may take over.
     let lost = tokio::select! {
         _ = controllers => None,
         () = count_periodically(clusters, &context) => None,

@@ -2,6 +2,8 @@
 //!
 //! The CretoCluster controller watches only metadata, which is enough to notice a change. A
 //! reconcile reads the objects themselves from the API server.
+//!
+//! A `scope` is the namespace to watch, or `None` for all namespaces.
 
 use crate::{
     backup,
@@ -65,6 +67,8 @@ pub(super) async fn control(
         let context = Arc::clone(&context);
         async move {
             stop.await;
+            // `workers` is the semaphore that limits concurrent reconciles. Closing it ends those
+            // that still wait for a permit, so that the shutdown waits only for the running ones.
             context.workers.close();
         }
     };
@@ -205,7 +209,10 @@ where
 /// Returns a mapper from an object to its CretoCluster, which also records the change, so that the
 /// next reconcile is not skipped.
 ///
-/// It uses the cluster label, which even objects that outlive the CretoCluster carry.
+/// A reconcile is skipped if the last one had nothing to do and no change was recorded since.
+///
+/// The mapper uses the cluster label and not the owner reference, because even objects that outlive
+/// the CretoCluster, such as volume claims, carry the label.
 fn cluster_of<K: ResourceExt>(
     context: &Arc<Context>,
 ) -> impl Fn(K) -> Option<ObjectRef<CachedCluster>> + Send + Sync + use<K> {

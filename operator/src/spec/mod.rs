@@ -9,13 +9,17 @@
 //! The validators are the nodes that vote. `spec.replicas` of them are pods of this cluster, and
 //! `spec.members` adds others in one of two ways: `external` lists machines outside of Kubernetes,
 //! and `chain` names a shared chain, of which several owners each run a part. `spec.owners()` is
-//! `spec.members` in the second case only. The admin key signs each change of the validators.
+//! `spec.members` in the second case only. The admin key signs each change of the validators. The
+//! chain is the ledger that they keep, and it is *bootstrapped* once its genesis, the signed list
+//! of its first validators, exists. Despite its name, `spec.bootstrap` asks for a restore from a
+//! backup. `spec.api` is the gateway, the HTTP server between clients and validators.
 //!
 //! # The generated backup key
 //!
 //! Unless the user supplies a key for backups, the operator generates one into a Secret. Backups
 //! would be unreadable if that Secret were lost with its namespace, so the key is *pending*, and
-//! unused, until the user has saved it in a recovery file. Meanwhile:
+//! unused, until the user has saved it in a recovery file, an encrypted copy of the cluster's keys
+//! that is kept outside of Kubernetes. Meanwhile:
 //!
 //! - A new ledger refuses writes ([`Cluster::holds_writes`]). One that has accepted writes goes on.
 //! - A ledger without backups uploads nothing ([`Cluster::holds_uploads`]). One with unencrypted
@@ -24,6 +28,17 @@
 //!
 //! A restore must not wait for a person, so it uses its key at once. That key is unsaved without
 //! being pending, and only the last rule applies.
+//!
+//! # Hibernation
+//!
+//! `spec.hibernate` stops all pods and keeps the volumes:
+//!
+//! 1. Clients are refused.
+//! 2. The cluster *drains*: it waits until the archiver, the pod that uploads new records to the
+//!    backup bucket, has uploaded the last one.
+//! 3. The pods stop. The reason of the condition Hibernated is then `Hibernating`, or
+//!    `HibernatingWithoutEnd` if the validators have not confirmed the last record.
+//! 4. All pods are gone, and the reason is `Hibernated`.
 
 pub(crate) mod placement;
 
@@ -52,7 +67,8 @@ pub use crate::schedule::{cron as schedule, never_fires};
 
 /// The longest name of a cluster that leaves room for the names of its pods.
 const MAX_NAME_LENGTH: usize = 40;
-/// The protocol version that is assumed while the status has none.
+/// The protocol version that is assumed while the status has none. It is the version of a chain's
+/// rules and formats, and not that of the software.
 const FIRST_PROTOCOL: u32 = 1;
 
 /// Settings of the operator itself, from its installation.
@@ -97,18 +113,23 @@ pub struct Cluster {
     pub key_is_pending: bool,
     /// The number of validators that are pods of this cluster.
     pub replicas: usize,
-    /// Validators on machines outside of Kubernetes, each with a proof that verifies.
+    /// Validators on machines outside of Kubernetes, each with a verified proof that it holds its
+    /// key.
     pub external: Vec<GenesisMember>,
     /// The public admin key, if an external signing service holds the key instead of a Secret.
     pub signer_key: Option<PublicKey>,
     /// Whether a person accepts, for this generation of the spec, that the chain pauses while a
     /// node restarts.
     pub accepts_disruption: bool,
-    /// The protocol version that the user has pinned with an annotation.
+    /// The protocol version that the user has pinned with an annotation. A running chain is raised
+    /// to it.
     pub protocol: Option<u32>,
-    /// The digests of the last recovery file's content, if one was saved.
+    /// The digests of the last recovery file's content, if one was saved. They come from an
+    /// annotation, and show whether that file is still current.
     pub recovery_file: Option<Digests>,
-    /// The request to replace a chain that has lost its quorum. It may concern an earlier chain.
+    /// The request, in an annotation, to replace a chain that has lost its quorum (too few
+    /// validators are left to decide) with one restored from the bucket. It may concern an earlier
+    /// chain.
     pub replacement: Option<Replacement>,
     /// Why removing a field from the user's manifest would not remove it from the spec, with the
     /// fix. This is about the field managers of server-side apply, not the owners of a chain.
@@ -327,6 +348,9 @@ impl Cluster {
 
     /// Returns true if `spec.backup.waitForRestore` or `standby` applies. Neither does on a shared
     /// chain, which one owner alone cannot restore.
+    ///
+    /// With the first, no new chain is created while the bucket may hold a ledger to restore. With
+    /// the second, none is created at all. Both end once `spec.bootstrap` asks for the restore.
     #[must_use]
     pub fn waits_for_restore(&self) -> bool {
         let mut backup = self.spec.backup.iter();
@@ -381,6 +405,7 @@ impl Cluster {
     /// Returns the Secrets with the keys of the backup destination, and of the one to restore from.
     #[must_use]
     pub fn encryption_secrets(&self) -> Vec<String> {
+        // Unlike `spec`, the portable spec names the key even while it is pending.
         let backup = self.portable_spec.backup.iter().map(|backup| &backup.destination);
         let source =
             self.spec.bootstrap.iter().flat_map(|bootstrap| &bootstrap.recovery.destination);
@@ -422,6 +447,8 @@ impl Cluster {
     }
 
     /// Returns true if no client may reach a node directly, from the node's first start on.
+    ///
+    /// Only the gateway checks tokens and holds writes back, so a direct client would bypass both.
     #[must_use]
     pub fn closes_nodes(&self) -> bool {
         self.authenticates() || self.holds_writes()
@@ -448,13 +475,15 @@ impl Cluster {
         format!("kubectl creto recovery-file {} -n {}", self.names.cluster, self.names.namespace)
     }
 
-    /// Returns true if the nodes have a retention limit.
+    /// Returns true if the nodes have a retention limit: an age or a size beyond which they delete
+    /// their oldest records.
     #[must_use]
     pub fn limits_records(&self) -> bool {
         self.spec.limits_records()
     }
 
-    /// Returns `spec.storage.records.requireArchived`, which defaults to true.
+    /// Returns `spec.storage.records.requireArchived`, which defaults to true. With it, the nodes
+    /// delete only records that a verified backup holds.
     #[must_use]
     pub fn requires_archived(&self) -> bool {
         let records = self.spec.storage.records.as_ref();
@@ -576,7 +605,7 @@ fn check_validator_count(
 }
 
 /// Checks that a gateway, which reaches the `pods` but no external `machines`, reaches enough
-/// validators to confirm a response.
+/// validators to confirm a response. It trusts no single one, and compares their responses.
 fn check_gateway_reach(
     spec: &CretoClusterSpec,
     status: Option<&CretoClusterStatus>,
@@ -626,7 +655,10 @@ fn replace_invalid_affinities(
     Ok(Some(format!("{error}; until then, those pods keep their last valid affinity")))
 }
 
-/// Returns the effective spec, without any use of a generated key that is not saved yet.
+/// Returns the spec with its defaults, without any use of a generated key that is not saved yet.
+///
+/// Unencrypted backups go on without the key. Otherwise the schedule is suspended and the archiver
+/// is turned off, so that nothing is uploaded.
 fn without_pending_key(resolved: &Resolved) -> CretoClusterSpec {
     let mut spec = resolved.effective.clone();
     if !resolved.key_is_pending {

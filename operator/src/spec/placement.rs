@@ -3,6 +3,9 @@
 //! A typo there passes the API server, and must not stop revocations, backups or repairs. So the
 //! status records the last valid affinity of each component, and a component whose affinity is
 //! invalid keeps that one. Its pods thus never run where no valid spec has allowed them.
+//!
+//! The components are the workloads other than the nodes: `archiver`, `gateway`, `history` and
+//! `jobs`. An affinity is *accepted* once it has passed this validation.
 
 use crate::drift;
 use cretoai_crds::{CretoClusterSpec, CretoClusterStatus, conditions::kind::READY};
@@ -15,13 +18,16 @@ pub(crate) type Fault = (&'static str, String);
 /// Returns an error message if `given` does not parse as an `Affinity`, or has an unknown field.
 fn fault(given: &Value) -> Option<String> {
     match serde_path_to_error::deserialize::<_, Affinity>(given) {
+        // Parsing drops unknown fields silently. They show as missing when the result is serialized
+        // again and compared with the input.
         Ok(parsed) => drift::difference(given, &json!(parsed))
             .map(|lost| lost.replace("is missing", "is unknown")),
         Err(error) => Some(error.to_string()),
     }
 }
 
-/// Replaces each invalid affinity with the one in `accepted`, and returns the first fault.
+/// Replaces each invalid affinity with the one in `accepted`, the value of
+/// `status.acceptedAffinities`, or removes it if there is none. Returns the first fault.
 pub(crate) fn keep_accepted(
     spec: &mut CretoClusterSpec,
     accepted: Option<&Value>,
@@ -45,9 +51,10 @@ pub(crate) fn keep_accepted(
 
 /// Returns true if the status shows which affinities are in use.
 ///
-/// Before the bootstrap, none are in use. After it, an absent `acceptedAffinities` normally means
-/// that the spec has none. But an operator of 0.5 records none, so if it has rejected the spec as
-/// invalid, the affinities of the last valid spec are unknown.
+/// Before the bootstrap, which creates the ledger, none are in use. After it, an absent
+/// `acceptedAffinities` normally means that the spec has none. But release 0.5 of the operator
+/// records none, so if it has rejected the spec as invalid, the affinities of the last valid spec
+/// are unknown.
 pub(crate) fn is_recorded(status: &CretoClusterStatus) -> bool {
     let mut ready = status.conditions.iter().filter(|condition| condition.type_ == READY);
     let is_rejected = ready.any(|ready| ready.reason == "InvalidSpec");

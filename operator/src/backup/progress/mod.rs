@@ -5,7 +5,20 @@
 //! steps thus continues where the Jobs are.
 //!
 //! A sequence is the position of a record in the chain, and a checkpoint is a sequence that a
-//! quorum of validators has signed. A backup ends at a checkpoint.
+//! quorum of validators has signed. A backup ends at a checkpoint. The validators are the nodes
+//! that vote, and a quorum is as many as a decision needs. The chain hash is a running hash over
+//! all records.
+//!
+//! For each attempt, `next` goes through these values of `Next`:
+//!
+//! 1. `Upload`: the upload Job is to be created.
+//! 2. `Uploads`: that Job is running.
+//! 3. `Verify`: it has succeeded, and the verification Job is to be created.
+//! 4. `Verifies`: that Job is running.
+//! 5. `Complete`: it has succeeded.
+//!
+//! If a Job fails, the next attempt begins at 1, or the result is `Fail` if none is left. The
+//! struct `Upload` is not a step, but the record of one attempt.
 
 use crate::{job::Run, resources::backup::jobs::Source, text::shorten};
 use cretoai_control::api::{NodeStatus, Role};
@@ -37,7 +50,7 @@ pub struct Upload {
 /// The final records after the last checkpoint, which a backup without a quorum stores too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Tail {
-    /// The last record that a certificate proves.
+    /// The sequence of the last record that a certificate, the signed votes of a quorum, proves.
     pub last: u64,
 }
 
@@ -51,7 +64,7 @@ pub struct CreateOutput {
     pub sequence: i64,
     /// The chain hash at that sequence.
     pub chain_hash: String,
-    /// The number of payloads.
+    /// The number of payloads, the items that clients have written.
     pub payloads: i64,
     /// The size of the backup in the bucket, in bytes.
     pub size: i64,
@@ -64,10 +77,10 @@ pub struct CreateOutput {
     /// The first sequence in the backup.
     #[serde(default)]
     pub first: Option<i64>,
-    /// The last sequence that has expired in the bucket.
+    /// The last sequence that has expired, that is, was removed from the bucket for its age.
     #[serde(default)]
     pub expired: Option<i64>,
-    /// The ID of the backup key. Images before 0.3.0 report none.
+    /// The ID of the key that encrypts the backup. Images before 0.3.0 report none.
     #[serde(default)]
     pub key: Option<String>,
     /// The minimum size of a volume that restores it.
@@ -88,11 +101,13 @@ pub struct CreateOutput {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VerifyOutput {
-    /// The bytes that were due for re-reading, but exceeded the limit.
+    /// The bytes of older objects that were due to be read and checked again, but exceeded the
+    /// limit of one verification.
     pub reread_overdue: Option<i64>,
-    /// Describes a hole in the ledger before this backup.
+    /// Describes a hole before this backup: earlier records that the bucket must hold, but lacks.
     pub missing_records: Option<String>,
-    /// The archive that holds the backup. Images before 0.5 name none.
+    /// Identifies the archive, which is all that the bucket holds of the ledger. Images before 0.5
+    /// name none.
     pub archive: Option<ArchiveIdentity>,
     /// The backups that were removed from the bucket.
     pub pruned: PruneOutput,
@@ -198,6 +213,8 @@ pub fn next(uploads: &[Upload]) -> Next {
         None => Next::Verify { number: uploads.len() - 1, node, created },
         Some(Run::Active) => Next::Verifies { node, created },
         Some(Run::Succeeded(result)) => {
+            // The success of the Job is what verifies the backup. Its result only adds details, and
+            // is empty if its pod is gone.
             let checked = serde_json::from_str(result).unwrap_or_default();
             Next::Complete { node, created, checked }
         }
@@ -232,6 +249,8 @@ pub fn failures(uploads: &[Upload]) -> Vec<BackupFailure> {
 /// `w` is the size of a weak quorum: so many nodes that at least one of them is honest.
 #[must_use]
 pub fn checkpoint(nodes: &[(SocketAddr, NodeStatus)], w: usize) -> i64 {
+    // `believed` returns the largest value that `w` of the reports reach. If fewer nodes respond,
+    // the result is 0, which every backup reaches.
     let known = believed(nodes.iter().map(|(_, status)| status.stable), w);
     i64::try_from(known.unwrap_or_default()).unwrap_or(i64::MAX)
 }
@@ -268,8 +287,9 @@ pub(super) fn sources(
     if has_quorum && !complete.is_empty() { complete } else { nodes.to_vec() }
 }
 
-/// Returns true if a node reports that it is a validator with a quorum. One with a full disk is not
-/// ready, but votes too.
+/// Returns true if a node reports that it votes. A `ready` validator has caught up, and is
+/// connected to a quorum. `storage_low` marks one that would be ready but for a nearly full disk,
+/// and that votes too.
 pub(super) fn votes(status: &NodeStatus) -> bool {
     (status.ready || status.storage_low) && status.role == Role::Validator
 }
@@ -277,8 +297,9 @@ pub(super) fn votes(status: &NodeStatus) -> bool {
 /// Chooses the node to read from.
 ///
 /// With a quorum, the node has to vote. The preferences are, in this order: it was not tried yet;
-/// it has all records, which a full backup needs and a node that began at a snapshot lacks; its
-/// disk is not nearly full; it is not the leader; it is furthest ahead.
+/// it has all records, which a full backup needs and a node that began at a snapshot (a copy of the
+/// state, without the earlier records) lacks; its disk is not nearly full; it is not the leader,
+/// the validator that proposes each decision; it is furthest ahead.
 ///
 /// Without a quorum no node is ready, and each may have the newest records that are left. A node
 /// that has records and was not read yet then goes first, and among those the furthest.
@@ -294,12 +315,15 @@ pub fn choose(
         .max_by_key(|(_, status)| {
             let was_tried = tried.iter().any(|upload| upload.node == status.name);
             let leads = has_quorum && status.leader.as_deref() == Some(status.name.as_str());
+            // `first` is the oldest sequence that the node keeps. Sequence 0 is the genesis, the
+            // file that starts the chain.
             let has_all_records = status.first <= 1;
             let has_disk_space = !status.storage_low;
             // Without a quorum, the records after the checkpoint are backed up as a tail.
             let newest = if has_quorum { 0 } else { status.sequence };
             // A node whose volume was lost has returned without a chain.
             let has_records = has_quorum || status.sequence > 0;
+            // Unlike `was_tried`, this counts only attempts that were verified.
             let is_read = !has_quorum
                 && tried.iter().any(|upload| {
                     upload.node == status.name && matches!(upload.check, Some(Run::Succeeded(_)))

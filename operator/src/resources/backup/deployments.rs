@@ -1,8 +1,12 @@
 //! Renders the archiver and the history reader, which `spec.backup.continuous` enables.
 //!
-//! The archiver uploads each new record to the bucket. Its key lets it read certified records from
-//! the validators, and nothing else. It also publishes anchors, which are chain hashes that outside
-//! witnesses cosign, and looks for successors, which are chains restored from this one.
+//! The validators are the pods that keep the chain, a ledger of records. The destination is the
+//! bucket for its backups, and the gateway is the HTTP server for clients.
+//!
+//! The archiver uploads each new record to the bucket. Its key lets it read certified records
+//! (those that enough validators have signed) from the validators, and nothing else. It also
+//! publishes anchors, which are hashes of the chain's history that outside witnesses cosign, and
+//! looks for successors, which are chains restored from this one.
 //!
 //! The history reader serves old records from the bucket. It admits only the gateway, with which it
 //! shares a key that grants nothing at the validators.
@@ -38,7 +42,8 @@ use std::{collections::BTreeMap, net::SocketAddr};
 /// Annotation on the archiver's pods: the fingerprint of their key.
 const READER: &str = "cretoai.io/reader";
 
-/// Annotation on pods: a digest of the Secrets and the CA that they read at startup.
+/// Annotation on pods: a digest of the Secrets and the CA that they read at startup, so that a
+/// change of those replaces the pods.
 pub(crate) const INPUTS: &str = "cretoai.io/inputs";
 /// The status route of the history reader.
 pub(crate) const HISTORY_STATUS_PATH: &str = "/status";
@@ -71,6 +76,7 @@ pub(crate) fn secret_inputs(
     destination: &Destination,
 ) -> Vec<SecretKeySelector> {
     let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
+    // Only the references to Secrets are used, so the chain ID may be empty.
     let mut variables = variables(&cluster.names, destination, "", extra);
     variables.extend(
         cluster.continuous().iter().flat_map(|spec| &spec.anchoring).flat_map(anchoring_variables),
@@ -111,8 +117,9 @@ fn service_spec(selector: &Labels, name: &str, port: u16) -> ServiceSpec {
 /// Renders the archiver's Deployment, NetworkPolicy and Service.
 ///
 /// `reader` is the fingerprint of its key and `inputs` the value of [`INPUTS`]; a change of either
-/// replaces the pod. `expiry` has the variables that expire old records. `source` is an earlier
-/// destination whose history the archiver copies.
+/// replaces the pod. `expiry` has the variables that make it remove old records from the bucket.
+/// `source` is set after the user has changed the destination: it is the earlier one, whose history
+/// the archiver copies.
 pub(crate) fn archiver(
     builder: &JobBuilder<'_>,
     spec: &Continuous,
@@ -148,6 +155,7 @@ pub(crate) fn archiver(
         container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
         container.readiness_probe = Some(probe(ARCHIVER_STATUS_PATH, 5, 5, 6));
 
+        // Summaries are the search indexes in the bucket, which the history reader needs.
         let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
         container.env.get_or_insert_default().extend(summaries);
 
@@ -167,11 +175,13 @@ pub(crate) fn archiver(
     }
 
     let metadata = || metadata::owned(cluster, &name, selector.clone());
-    // Two archivers do no harm, so the default rollout, which starts the new pod first, is safe.
+    // Two archivers do no harm, so the default rollout, which starts the new pod first, is safe. A
+    // cluster that hibernates stops all its pods.
     let replicas = if cluster.hibernates() { 0 } else { 1 };
     let deployment = deployment(metadata(), &selector, replicas, template);
 
-    // The gateway reads the anchors and the successors through this Service.
+    // The gateway reads the anchors and the successors through this Service. It needs the
+    // successors if it `fences`, that is, refuses writes once there is one.
     let service = (spec.anchoring.is_some() || cluster.fences()).then(|| {
         let spec = service_spec(&selector, "anchors", METRICS_PORT);
         let spec = Some(ServiceSpec { cluster_ip: Some("None".into()), ..spec });
@@ -218,6 +228,7 @@ pub(crate) fn history(builder: &JobBuilder<'_>, spec: &History, inputs: Hash) ->
     let mut template = builder.pod(Workload::History, selector.clone(), arguments, Some(&name));
     annotate(&mut template, INPUTS, inputs);
 
+    // These are the IDs of other chains in the bucket that the user has given up.
     let abandoned = abandoned_chains(cluster);
     for container in template.spec.iter_mut().flat_map(|pod| &mut pod.containers) {
         let abandoned = abandoned.iter().map(|chains| variable(ABANDONED_CHAINS, chains));

@@ -2,6 +2,11 @@
 //!
 //! New settings are variables and not flags: a Job may run an older image, which ignores unknown
 //! variables and rejects unknown flags.
+//!
+//! The pods run `cretoai-backup` on the chain, a cluster's ledger. They are Jobs, or the archiver,
+//! which uploads each new record. Two of them access a second bucket, whose settings get a prefix:
+//! a restore tests a write to the cluster's own destination (`CRETO_TO_`), and an archiver copies
+//! the history from an earlier destination (`CRETO_FROM_`).
 
 use crate::{
     names::Names,
@@ -18,7 +23,8 @@ use k8s_openapi::api::core::v1::{
 /// The variable, and the key of `encryptionSecret`, with the key that encrypts.
 pub(crate) const KEY: &str = cretoai_crds::recovery_file::BACKUP_KEY;
 
-/// The variable, and the key of the key ring's Secret, with the keys that decrypt.
+/// The variable, and the key of the key ring's Secret, with the keys that decrypt. The key ring
+/// keeps every encryption key that the operator has seen, so that older backups stay readable.
 pub(crate) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 
 /// Annotation on the archiver's pods: the earlier destination whose history they copy.
@@ -42,6 +48,8 @@ pub(crate) fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -
 }
 
 /// Returns the variables for `destination`, and those of `extra` that do not collide with them.
+///
+/// `extra` is `spec.backup.env`, the user's own variables.
 pub(crate) fn variables(
     names: &Names,
     destination: &Destination,
@@ -73,7 +81,8 @@ pub(crate) fn variables(
         ("CRETO_BACKUP_VIRTUAL_HOSTED", flag(s3.is_some_and(|s3| s3.virtual_hosted))),
         ("CRETO_BACKUP_KMS_KEY", s3.and_then(|s3| s3.kms_key_id.as_deref())),
         ("CRETO_BACKUP_INSTANCE_METADATA", flag(destination.instance_metadata == Some(true))),
-        // The effective spec lacks a key only if it has opted out.
+        // The operator generates an encryption key by default, so a destination lacks one only if
+        // it is meant to be unencrypted.
         ("CRETO_BACKUP_ALLOW_PLAINTEXT", flag(destination.encryption_secret.is_none())),
         ("AZURE_STORAGE_ACCOUNT", destination.azure.as_ref().map(|azure| azure.account.as_str())),
     ];
@@ -91,6 +100,10 @@ pub(crate) fn variables(
 }
 
 /// Returns the variables with which the archiver has outside witnesses cosign the chain's hashes.
+///
+/// Those hashes are the anchors. The archiver signs them with the anchor key, in a log whose name
+/// is the origin. A restored chain continues the log of the chain `take_over_from`, and a higher
+/// `origin_number` starts a new log.
 ///
 /// An older image ignores them, and a missing Secret does not keep the pod from archiving.
 pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
@@ -131,6 +144,9 @@ pub(crate) fn standby_variables(names: &Names, backup: &Backup) -> Vec<EnvVar> {
 ///
 /// A pod has only one ServiceAccount, so it cannot test a destination that needs another. It then
 /// reports that.
+///
+/// `source` is the bucket that is restored from. The test shows early whether the restored cluster
+/// can store its own backups.
 pub(crate) fn attach_write_probe(
     template: &mut PodTemplateSpec,
     names: &Names,
@@ -155,7 +171,8 @@ pub(crate) fn attach_write_probe(
     let mut added = vec![variable("CRETO_RESTORE_TEST_WRITE", "true")];
     let mut mount = None;
     if destination != source {
-        // Pass the settings of the second bucket under the prefix `CRETO_TO_`.
+        // Pass the settings of the second bucket under the prefix `CRETO_TO_`, without its
+        // encryption key and without a chain ID.
         let keyless = Destination { encryption_secret: None, ..destination.clone() };
         for mut setting in variables(names, &keyless, "", &backup.env) {
             // A missing Secret must fail the test, and not keep the restore from starting.

@@ -1,11 +1,17 @@
 //! Renders the Jobs that upload, verify and restore backups, and that search a bucket for ledgers.
 //!
+//! The chain is a cluster's ledger, whose records are numbered by their sequence and stored by the
+//! nodes. Its chain hash is a running hash over all records. The destination is the bucket.
+//!
 //! Each attempt at a CretoBackup has an upload Job, which reads the chain's records (its archive)
-//! from one node, and then a verification Job, which reads the backup back from the bucket.
+//! from one node, and then a verification Job, which reads the backup back from the bucket. That
+//! Job then applies the retention policy, which removes old backups unless a user has put a hold on
+//! them.
 //!
 //! A Job gets the credentials of the bucket and the key that encrypts backups, but no key that
 //! controls the cluster. An upload also gets a key that was generated for it, with which one node
-//! lets it read the archive.
+//! lets it read the archive. The operator *opens* that node's archive for the key before it creates
+//! the Job. A key is stored as its seed, the random bytes from which it is derived.
 
 use super::{
     PROGRAM,
@@ -58,7 +64,8 @@ pub const NODE: &str = "cretoai.io/node";
 pub const MIN_SEQUENCE: &str = "cretoai.io/reaches";
 /// Annotation on the Jobs of a backup: the destination, as in the spec.
 pub const LOCATION: &str = "cretoai.io/place";
-/// Annotation on an upload: what the live validators reported when the archive was opened.
+/// Annotation on an upload: what the live validators reported when the archive was opened. The
+/// backup is compared with it, in case the node serves another history than the others have.
 pub const WITNESS: &str = "cretoai.io/witness";
 /// Annotation on a verification: the result of its upload, whose Job and pod may be deleted before
 /// the verification ends. A verification also has that Job's [`NODE`] and [`WITNESS`].
@@ -175,8 +182,9 @@ pub fn set_opened_at(upload: &mut Job, at: Timestamp) {
 
 /// Passes a verification the backups that CretoBackups list as verified, oldest first.
 ///
-/// The verification trusts only the newest, whatever the bucket says. Its result names those that
-/// are gone, because an earlier pod may have removed them and been lost before it reported that.
+/// The newest is the base, whose records the verification need not replay. It trusts only that one,
+/// whatever the bucket says. Its result names the listed backups that are gone, because an earlier
+/// pod may have removed them and been lost before it reported that.
 pub fn set_listed(verification: &mut Job, ids: &[String]) {
     set_env(verification, "CRETO_BACKUP_BASE", ids.last().map_or("none", String::as_str));
     if !ids.is_empty() {
@@ -189,6 +197,8 @@ pub(crate) const HELD: &str = "CRETO_BACKUPS_HELD";
 
 /// Passes a verification the chain hash that the live validators confirmed, if they did, and the
 /// backups that are exempt from retention.
+///
+/// A backup that ends at the confirmed hash overrules backups in the bucket that conflict with it.
 pub fn set_retention_inputs(verification: &mut Job, confirmed: Option<&str>, held: &[String]) {
     if let Some(hash) = confirmed {
         set_env(verification, "CRETO_BACKUP_CONFIRMED", hash);
@@ -222,7 +232,8 @@ fn extend_env(job: &mut Job, variables: &[EnvVar]) {
     }
 }
 
-/// The variable with `spec.backup.abandonedChains`.
+/// The variable with `spec.backup.abandonedChains`: the IDs of other chains of this cluster that
+/// the user has given up, so that they neither stop a restore nor supersede this chain.
 pub(crate) const ABANDONED_CHAINS: &str = "CRETO_ABANDONED_CHAINS";
 
 /// Returns the value of [`ABANDONED_CHAINS`], or `None` if the list is empty.
@@ -336,6 +347,9 @@ impl<'a> JobBuilder<'a> {
 
         // After a failure, the operator starts the next attempt, which may read another node.
         let mut job = self.job(&name, arguments, NO_RETRIES, Some(&name));
+        // The nodes delete old records, but only those that a backup holds. So if the first backup
+        // in this bucket starts late, another bucket must have the earlier records, and the program
+        // reports them as missing.
         if self.cluster.limits_records() && self.cluster.requires_archived() {
             set_env(&mut job, "CRETO_BACKUP_REQUIRE_ARCHIVED", "true");
         }
@@ -375,6 +389,10 @@ impl<'a> JobBuilder<'a> {
     }
 
     /// Returns the settings of a restore that are variables, so that older images ignore them.
+    ///
+    /// The maximum age and size are the nodes' limits on old records. `newest_mb` restores only
+    /// that much of the newest records. `start_after_hidden` permits a restore that leaves out an
+    /// order to hide entries, by giving the nodes only the records after those entries.
     fn restore_variables(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let spec = &self.cluster.spec;
         let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
@@ -413,8 +431,8 @@ impl<'a> JobBuilder<'a> {
             set_env(&mut job, name, &value);
         }
 
-        // Test that the restored cluster can write its own backups. A drill, which has no
-        // `spec.backup`, has no destination to test.
+        // Test that the restored cluster can write its own backups. A drill, which is a trial
+        // restore and has no `spec.backup`, has no destination to test.
         if let Some((spec, backup)) = job.spec.as_mut().zip(self.cluster.spec.backup.as_ref()) {
             attach_write_probe(&mut spec.template, &self.cluster.names, self.destination, backup);
         }
@@ -422,6 +440,9 @@ impl<'a> JobBuilder<'a> {
     }
 
     /// Renders the Job that lists the cluster's chains in the destination, apart from `except`.
+    ///
+    /// The operator runs it to learn whether the bucket has an earlier ledger that could be
+    /// restored.
     #[must_use]
     pub fn ledgers<'b>(&self, except: impl Iterator<Item = &'b String>) -> Job {
         let mut arguments =
@@ -475,6 +496,8 @@ impl<'a> JobBuilder<'a> {
         let mut job = self.job(&verify_name(self.name, number), arguments, VERIFY_RETRIES, None);
 
         let backup = self.cluster.spec.backup.as_ref();
+        // A verification also reads a share of the older objects again, so that all are checked
+        // within `days`. `limit` is the most MiB that it reads for that.
         let limit = backup.and_then(|backup| backup.reread_limit_mb).unwrap_or(REREAD_LIMIT_MB);
         set_env(&mut job, "CRETO_BACKUP_REREAD_LIMIT", &limit.to_string());
         let days = backup.and_then(|backup| backup.reread_within_days);
@@ -533,7 +556,9 @@ impl<'a> JobBuilder<'a> {
 
         let mut env = variables(&self.cluster.names, destination, self.chain_id, extra);
         if self.cluster.spec.backup.is_some() {
-            // The list of the gateway's clients is backed up too. The pod starts without it.
+            // The client list, a Secret that names the clients of the gateway (the cluster's HTTP
+            // server) and carries the cluster's settings, is backed up too. The pod starts even if
+            // it is missing.
             let mut volume = secret_volume("clients", &list_secret(&self.cluster.names.cluster));
             volume.secret.iter_mut().for_each(|secret| secret.optional = Some(true));
             volumes.push(volume);

@@ -3,6 +3,10 @@
 //! All of them run the `cretoai-backup` program: [`jobs`] for one backup or restore, [`schedule`]
 //! for the CronJob that requests backups, and [`deployments`] for the archiver and the history
 //! reader. [`environment`] passes them the bucket's settings.
+//!
+//! `spec.bootstrap` asks for a restore. The archiver uploads each new record of the ledger to the
+//! bucket, and the history reader serves old records from there. The nodes are the pods that keep
+//! the ledger, and their image has the backup program too.
 
 pub(crate) mod deployments;
 pub(crate) mod environment;

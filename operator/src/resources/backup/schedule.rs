@@ -3,6 +3,9 @@
 //!
 //! The CronJob's pod only creates a CretoBackup, which the backup controller then carries out. It
 //! may create CretoBackups in its namespace, and nothing else.
+//!
+//! The nodes are the pods that keep the ledger. A backup reads it from their control port, and a
+//! restore, which `spec.bootstrap` asks for, writes it there.
 
 use super::{BACKUP, Desired, PROGRAM, desired, jobs::resources, labels};
 use crate::{
@@ -118,7 +121,8 @@ pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Desir
 /// time zone.
 ///
 /// Without a verified backup, it counts from the CronJob's creation. Later runs of the schedule
-/// never postpone it.
+/// never postpone it. The status reports a backup as overdue from this time, so a schedule whose
+/// runs all fail must not look healthy.
 #[must_use]
 pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
     let text = |pointer: &str| cron_job.pointer(pointer)?.as_str();
@@ -131,6 +135,8 @@ pub fn due(cron_job: &Value, verified: Option<Timestamp>) -> Option<Timestamp> {
             return since.checked_add(interval.parse::<SignedDuration>().ok()?).ok();
         }
         let schedule = spec::schedule(schedule).ok()?;
+        // The parser works in UTC. So shift `since` to the zone's local time, find the next run,
+        // and shift that back.
         let in_zone = |quarters: i64| {
             let offset = quarters * 15 * 60;
             let local = MakeTimestamp::from_second(since.as_second() + offset).ok()?;
@@ -164,8 +170,9 @@ fn cron_job(
         name: REQUEST_CONTAINER.into(),
         image: Some(image.into()),
         command: Some(vec![PROGRAM.into()]),
-        // The name of a scheduled Job is new for each run, and the same for each try of it. A
-        // person may take the same name again, so the program also gets the Job's uid.
+        // The CretoBackup is named after the Job. The name of a scheduled Job is new for each run,
+        // and the same for each try of it, so a retry creates no second backup. A person may take
+        // the same name again for a Job of their own, so the program also gets the Job's uid.
         args: Some(
             ["request", "--cluster", cluster_name, "--name", "$(JOB)"].map(String::from).into(),
         ),
@@ -178,6 +185,7 @@ fn cron_job(
         ..Container::default()
     };
 
+    // The program puts these labels and annotations on the CretoBackup that it creates.
     if !cluster.spec.inherited_metadata.is_empty() {
         let mut metadata = kube::api::ObjectMeta::default();
         cluster.spec.inherited_metadata.add_to(&mut metadata);
@@ -203,6 +211,7 @@ fn cron_job(
         ..JobSpec::default()
     };
 
+    // By this hash the operator recognizes a Job that was created from an earlier spec.
     let revision = [(REVISION.into(), crate::resources::short_hash(&json!(job).to_string()))];
     let metadata = Some(metadata::template(cluster, labels(&cluster.names), revision.into()));
     CronJobSpec {
