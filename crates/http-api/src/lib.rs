@@ -31,7 +31,8 @@
 //! # Guarantees
 //!
 //! - 200 means that a payload has executed, 202 that it may still execute, and 410 that it never
-//!   will. Only a sender that reads outcomes gets 202. Every other response is a problem document.
+//!   will. Only a sender that is known to handle a 202 gets one: it has sent an idempotency key,
+//!   has asked not to wait, or is a gateway. Every other response is a problem document (RFC 9457).
 //! - The response for an executed payload never changes.
 //! - Everything that a caller can make a server hold is bounded, for each caller and in total.
 

@@ -1,12 +1,19 @@
 //! Assembles the router of the public API (port 8080) from the routes and the middleware.
 //!
-//! A request passes these steps, from the outside in. A submission of a single payload (a client's
-//! bytes for the ledger) goes straight to its handler. Any other request has the topic (a payload's
-//! label) in its path repaired, and its response gets the caching headers. A read that came as a
-//! POST becomes a GET. Then `continuity` checks that the reader's position is valid in this ledger,
-//! `freshness` checks that the server is not behind, and axum routes the request.
+//! A request passes these steps, from the outside in:
 //!
-//! The *intake* is the set of routes that take events from log shippers.
+//! 1. A submission of a single payload (a client's bytes for the ledger) goes straight to its
+//!    handler, and skips the rest.
+//! 2. If a proxy has decoded a slash in the topic (a payload's label) in the path, it is encoded
+//!    again. On the way back, the response gets the caching headers here.
+//! 3. A search that came as a POST, to keep its text out of URLs, becomes a GET.
+//! 4. `continuity` checks that the position from which a reader continues has survived any restore
+//!    of the ledger from a backup.
+//! 5. `freshness` checks that the server is not behind the other nodes.
+//! 6. axum routes the request.
+//!
+//! The *intake* is the set of routes that take events from log shippers. A *gateway* is the proxy
+//! in front of the ledger's nodes, and the *explorer* is the web page at `/`.
 
 use crate::{
     backend::{
@@ -92,6 +99,7 @@ pub fn read_router(
 
 /// Builds a router without the explorer and Swagger UI, which add over 4 MB to a binary.
 pub(crate) fn undocumented_router(open: OpenBackends) -> Layered {
+    // Only submissions wait, and a history reader takes none.
     let default_wait_ms = 0;
     let shared = Arc::new(SharedState::new(open, default_wait_ms));
     let writes = Arc::new(WriteRouterState::new(Arc::clone(&shared), None));
@@ -164,6 +172,8 @@ fn layered(
         restore_topic_path(&mut request);
         with_response_headers(paths, request)
     };
+    // `within` wraps a router in a layer. `with_shortcut` sends the requests that its first
+    // argument selects to its second, past all inner layers.
     let guarded = Layered::from(paths).within(check_freshness).within(check_position);
 
     // A read that came as a POST is rewritten into a GET, and then passes the same two checks.

@@ -1,8 +1,9 @@
 //! The compact encodings in which a gateway may request a node's server-sent stream of records.
 //!
 //! A record is one numbered block of the ledger. It lists the IDs of the payloads (clients'
-//! submissions) that it ordered, each with its topic (a label) and its outcome. A gateway is the
-//! proxy that follows the streams of several nodes, and compares them.
+//! submissions) that it ordered, each with its topic (a label) and its outcome (whether it was
+//! stored). A gateway is the proxy that follows the streams of several nodes, and compares them,
+//! because a single node may be faulty or lie (be *Byzantine*).
 //!
 //! The gateway names a form in `Accept`. A node that does not know that form sends JSON, as to any
 //! other reader. The data of a binary event is a [`BinaryRecord`] in Borsh and Base64. A hash event
@@ -80,7 +81,7 @@ struct Run {
 pub struct BinaryRecord {
     /// The record's number in the ledger.
     sequence: u64,
-    /// The number of the validator set that decided the record.
+    /// The number of the set of validators (voting nodes) that decided the record.
     epoch: u64,
     /// The running hash over all records up to this one.
     chain_hash: Hash,
@@ -112,8 +113,8 @@ impl From<Decided> for BinaryRecord {
 }
 
 impl BinaryRecord {
-    /// Converts the JSON view of a record, which must list all payloads. Returns `None` if it is
-    /// malformed.
+    /// Converts the JSON view of a record, which must list all payloads, because the binary form
+    /// has no indexes and `parse` numbers them from 0. Returns `None` if it is malformed.
     pub(crate) fn of_view(view: RecordView) -> Option<Self> {
         let leaves = view.payloads.iter().map(|payload| {
             Some(OutcomeLeaf {

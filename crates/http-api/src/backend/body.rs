@@ -3,6 +3,9 @@
 //! Each route describes its body with a [`BodySpec`]. Received bytes are charged to the caller's
 //! share of a memory budget, so large or slow uploads cannot exhaust the server. A *payload* is the
 //! bytes that a client submits to the ledger, and it can be stored only until its validity ends.
+//!
+//! Two timers limit an upload. The whole body has a timeout that grows with the largest size of its
+//! kind, and in every 2 s at least 4 KiB of it must arrive.
 
 use crate::http::error::ApiError;
 use axum::{
@@ -57,9 +60,10 @@ pub(crate) const JSON: BodySpec = BodySpec {
 /// Several payloads as JSON.
 pub(crate) const BATCH: BodySpec =
     BodySpec { description: "a batch", content_type: "application/json", max_bytes: 4 << 20 };
-/// Several payloads in the binary form in which a gateway relays them to a node.
+/// Several payloads in the binary form in which a gateway (the proxy in front of the nodes) relays
+/// them to a node.
 pub(crate) const BINARY_BATCH: BodySpec = BodySpec { content_type: PAYLOAD_LIST, ..BATCH };
-/// The events of a log shipper. The intake route checks their content type itself.
+/// The events of a log shipper. Their routes, the *intake*, check the content type themselves.
 pub(crate) const INTAKE: BodySpec = BodySpec {
     description: "a request",
     content_type: "*/*",
@@ -135,6 +139,7 @@ fn unfinished(spec: &BodySpec, arrived: usize) -> ApiError {
         return slow(StatusCode::REQUEST_TIMEOUT, detail, "send less, or over a faster link");
     }
 
+    // Half of what arrived in time leaves a margin for the next attempt.
     let fix = format!("send at most {} bytes at a time over this link", arrived / 2);
     slow(StatusCode::PAYLOAD_TOO_LARGE, detail, &fix)
 }
@@ -201,6 +206,7 @@ pub(crate) async fn read_body_with_length(
             }
         };
 
+        // A frame without data holds trailers, which are ignored.
         let Some(bytes) = frame.data_ref() else { continue };
         if data.len() + bytes.len() > spec.max_bytes {
             return Err(too_large(spec));

@@ -43,13 +43,15 @@ const MAX_WAIT_MS: u64 = 60_000;
 /// Bytes of bodies that are being received at one time, all clients together.
 const RECEIVING: usize = 64 << 20;
 /// Bytes of payloads whose clients wait for the outcome. A node has a lower limit of its own. A
-/// gateway has none, and a node that hangs may keep its clients waiting.
+/// gateway (the proxy in front of the nodes) has none, and a node that hangs may keep its clients
+/// waiting.
 const WAITING: usize = 256 << 20;
 /// Bytes of responses that their clients have not read yet. The largest response fits.
 const RESPONDING: usize = LARGEST_ANSWER;
 /// Bytes that exports reserve for their chunks. Slow exports thus delay no other read.
 const EXPORTING: usize = 64 << 20;
-/// The number of requests that derive costly fields at a time.
+/// The number of requests that derive costly fields from events at a time, each on a blocking
+/// thread.
 const EVALUATORS: usize = 4;
 
 /// Returns the backends for a request with these extensions. A history reader has none for writes.
@@ -62,11 +64,13 @@ pub(crate) struct Api {
     shared: Arc<SharedState>,
     /// The backend for reads.
     pub(crate) ledger: Arc<dyn ReadBackend>,
+    /// The backend for writes, which a history reader lacks.
     pub(crate) writes: Option<Arc<dyn WriteBackend>>,
     /// Whether a search asks the backend once and returns exactly that page. Otherwise it is
     /// *paced*: it runs in small steps, and its page may end early because time is up.
     pub(crate) is_unpaced: bool,
-    /// The state that the request reads, if it is a stale read.
+    /// Set for a *stale read*, which a server that may be behind serves because the caller accepts
+    /// that. It says how old the data may be.
     pub(crate) stale: Option<StaleRead>,
 }
 
@@ -78,8 +82,9 @@ impl Api {
         Self { shared: Arc::clone(shared), ledger, writes, is_unpaced: false, stale }
     }
 
-    /// Returns the context for a streamed body, which outlives its request. All streams count as
-    /// one caller, and see the archive as it grows.
+    /// Returns the context for a streamed body, which outlives its request. It opens the backends
+    /// anew, without the extensions that name the caller. All streams thus count as one caller, and
+    /// see the archive as it grows.
     pub(crate) fn detached(&self) -> Self {
         let mut extensions = Extensions::new();
         if let Some(stale) = self.stale {
@@ -150,20 +155,27 @@ impl FromRequestParts<Arc<SharedState>> for LiveApi {
 pub(crate) struct SharedState {
     open: OpenBackends,
     default_wait_ms: u64,
+    // The constants of the same names explain the next five limits.
     pub(crate) receiving: Arc<Budget>,
     pub(crate) waiting: Arc<Budget>,
     pub(crate) responding: Arc<Budget>,
     pub(crate) exporting: Arc<Budget>,
     pub(crate) evaluators: Arc<Semaphore>,
+    /// The open streaming responses, whose number is limited.
     pub(crate) streams: Arc<Streams>,
     /// From this epoch (a period with one validator set) on, the proofs of the epoch changes alone
     /// are known to exceed the size limit of a receipt, the offline proof of a payload's outcome.
+    /// It is `u64::MAX` until a request has found such an epoch.
     pub(crate) oversized_epoch: AtomicU64,
-    /// The earliest time for the next marker, a payload that the server writes to close a period.
+    /// The earliest time for the next *marker*. A period can be proved complete only once a later
+    /// record exists, so the server writes such a payload on request to close a period.
     pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
-    /// Until this time, in Unix milliseconds, the backend is assumed not to support scans.
+    /// Until this time, in Unix milliseconds, the backend is assumed not to support *scans*, a kind
+    /// of search that older nodes lack during an upgrade.
     pub(crate) without_scans_ms: AtomicU64,
     /// Whether an auditor's monitor has requested an anchor, which is a record's hash and time.
+    /// From then on, the proof of a period reaches further by default, so that it includes an
+    /// anchor.
     pub(crate) is_monitored: std::sync::atomic::AtomicBool,
     /// The ID of the server's chain, once a request has needed it.
     pub(crate) chain_id: OnceLock<Hash>,

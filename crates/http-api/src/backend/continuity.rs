@@ -4,10 +4,12 @@
 //! starts a new chain with a new ID. Its *genesis*, the file that defines it, names as its *origin*
 //! the old chain and the last record that was kept.
 //!
-//! A restored chain reuses the sequences after its restore point, so a position means something
-//! only together with its chain. Every response to a read names the chain in `X-Creto-Chain`, and a
-//! page of JSON also in its member `chain`. A reader sends that back as the parameter `chain` with
-//! its position, and this layer checks the two for all routes.
+//! A reader's *position* is where it continues: the parameter `from` (a sequence), the parameter
+//! `cursor`, or a stream's `Last-Event-ID`. The *restore point* is the last record that a restore
+//! kept. A restored chain reuses the sequences after that point, so a position means something only
+//! together with its chain. Every response to a read names the chain in `X-Creto-Chain`, and a page
+//! of JSON also in its member `chain`. A reader sends that back as the parameter `chain` with its
+//! position, and this layer checks the two for all routes.
 //!
 //! For example, chain B continues chain A after record 90. A position of A up to record 90 is the
 //! same in B, and is served. A reader that has reached record 95 of A would skip B's records 91 to
@@ -118,12 +120,15 @@ impl Position {
         let starts = values("from").filter_map(|text| text.parse::<u64>().ok());
         let last_event = request.headers().get("last-event-id").and_then(|id| id.to_str().ok());
         let cursors = values("cursor").map(String::as_str).chain(last_event).map(last_record_of);
+        // A reader that starts at `from` has passed the record before it. One that names only its
+        // chain has passed none, which is 0.
         let passed = starts.map(|from| from.saturating_sub(1)).chain(cursors).max().unwrap_or(0);
         Ok(Some(Self { chain, passed }))
     }
 
     /// Rejects the position unless it means the same in the server's chain. That holds for the
-    /// server's own chain, and for an ancestor up to its restore point.
+    /// server's own chain, and for an *ancestor* (a chain that this one continues, after one
+    /// restore or several) up to its restore point.
     async fn check(self, shared: &Arc<SharedState>, request: &Extensions) -> Result<(), ApiError> {
         let api = Api::open(shared, request);
         let own_chain = api.chain_id()?;
@@ -145,6 +150,7 @@ impl Position {
                 };
             }
             let older = api.ledger.older_genesis(restore.chain_id).await?;
+            // The walk ends at the first chain, or at one whose genesis this server lacks.
             origin = older.and_then(|signed| signed.genesis.origin);
         }
 
@@ -158,8 +164,11 @@ impl Position {
     }
 }
 
-/// Returns the last record that a cursor or the ID of a stream's event depends on. The cursor of an
-/// extract, or of a search by event time, may depend on any record.
+/// Returns the last record that a cursor or the ID of a stream's event depends on. That is a plain
+/// sequence, or the position of an event, which includes its sequence.
+///
+/// Any other cursor is that of an extract (a proof of a topic's events) or of a search by event
+/// time. It may depend on any record, so it gets `u64::MAX`, which is after every restore point.
 fn last_record_of(cursor: &str) -> u64 {
     let of_entry = || cursor.parse().ok().map(|cursor: Cursor| cursor.sequence);
     cursor.parse().ok().or_else(of_entry).unwrap_or(u64::MAX)

@@ -31,8 +31,8 @@ use cretoai_search::Notice;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// The request header with which a gateway lets a node respond although it may be behind. The
-/// gateway has then compared the node with enough others.
+/// The request header with which a gateway (the proxy in front of the nodes) lets a node respond
+/// although it may be behind. The gateway has then compared the node with enough others.
 pub const ACCEPT_BEHIND: HeaderName = HeaderName::from_static("x-creto-accept-behind");
 /// The response header of a stale read.
 pub(crate) const STALE_SINCE: HeaderName = HeaderName::from_static("x-creto-stale-since");
@@ -128,6 +128,7 @@ async fn admit(
 fn take_stale_parameter(uri: &mut Uri) -> Result<bool, ApiError> {
     let is_stale = |pair: &&str| pair.split('=').next() == Some("stale");
     let pairs = uri.query().unwrap_or_default().split('&');
+    // If the parameter is repeated, the last one counts.
     let Some(pair) = pairs.clone().rfind(is_stale) else {
         return Ok(false);
     };
@@ -146,9 +147,10 @@ fn take_stale_parameter(uri: &mut Uri) -> Result<bool, ApiError> {
 }
 
 impl Api {
-    /// Returns the function that turns a read's error into the response. A server that is catching
-    /// up reports no absence that a newer record could refute. Call this before the read, because
-    /// the server may catch up during it.
+    /// Returns the function that a handler applies to the error of its read. At a current server it
+    /// changes nothing. A server that is catching up must report no absence that a newer record
+    /// could refute, so there it replaces such an error with the 503 `not_current`. Call this
+    /// before the read, because the server may catch up during it.
     pub(crate) fn absence(&self) -> Result<fn(ApiError) -> ApiError, ApiError> {
         // The caller of a stale read has accepted an outdated absence, so its error stays too.
         if self.stale.is_some() || !self.ledger.is_catching_up()? {

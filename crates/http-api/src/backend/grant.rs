@@ -2,6 +2,10 @@
 //!
 //! A *topic* is the optional label of a *payload*, the bytes that a client submits to the ledger. A
 //! search is narrowed to the granted topics before it runs, so it returns nothing of the others.
+//!
+//! A search selects topics in two ways. `Search` has lists of names and prefixes, which `restrict`
+//! narrows. The text of its `Query` may also name topics, exactly or by a pattern with a star, and
+//! `check` tells the caller which of those it may not read.
 
 use crate::http::json::abridged;
 use cretoai_search::{Query, Search, WantedTopic};
@@ -21,7 +25,8 @@ pub enum TopicGrant {
         /// Beginnings of names. None may be empty.
         prefixes: Arc<BTreeSet<String>>,
     },
-    /// Every other topic, and payloads without a topic.
+    /// Every topic but these, and payloads without a topic. A gateway uses it to hide the topics in
+    /// which it records who has used the API.
     AllExcept(&'static [&'static str]),
 }
 
@@ -50,6 +55,8 @@ impl TopicGrant {
     /// Returns true if no granted topic matches the name or the pattern that a query requests.
     fn forbids(&self, requested: &WantedTopic<'_>) -> bool {
         match self {
+            // `start` is the whole name here, and otherwise the text before the pattern's first
+            // star.
             _ if requested.is_exact => !self.permits(Some(requested.start)),
             Self::Only { names, prefixes } => {
                 let overlaps = |prefix: &String| {
@@ -57,6 +64,7 @@ impl TopicGrant {
                 };
                 !names.iter().any(|name| requested.matches(name)) && !prefixes.iter().any(overlaps)
             }
+            // A pattern is assumed to match some topic beside the few that are excluded.
             Self::AllExcept(_) => false,
         }
     }
@@ -105,6 +113,8 @@ impl TopicGrant {
         let granted = names.iter().filter(|topic| search.has_topic(topic));
         let topics = requested.chain(granted).cloned().collect();
 
+        // The prefixes of a search count only if it has `topics`. Without those it selects every
+        // topic, so all granted prefixes remain.
         let selects_all_topics = search.topics.is_none();
         search.topic_prefixes = if selects_all_topics {
             BTreeSet::clone(prefixes)
@@ -122,8 +132,9 @@ impl TopicGrant {
     }
 }
 
-/// The topic of the payload that a request names by id. A layer before the router adds it to the
-/// extensions of a request, and reads it after the response.
+/// The topic of the payload that a request names by id, which only the handler learns. A layer
+/// before the router adds this empty slot to the extensions of a request, and reads it after the
+/// response, to record which topic was accessed.
 #[derive(Clone, Debug, Default)]
 pub struct ResolvedTopic(Arc<OnceLock<Option<String>>>);
 

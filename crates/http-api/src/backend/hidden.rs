@@ -1,8 +1,10 @@
 //! Detects whether a result may be incomplete because some entries are hidden.
 //!
 //! An *entry* is a stored log event with a *topic* (its label), in one of the ledger's numbered
-//! *records*. Nothing can be deleted from the ledger, but an *erasure order* from the admins hides
-//! entries from all reads. The backend's *masks* say, for each topic, which spans are hidden.
+//! *records*. A record's number is its *sequence*. Nothing can be deleted from the ledger, but an
+//! *erasure order* from the admins hides entries from all reads. The backend's *masks* say, for
+//! each topic, which *spans* (runs of its entries) are hidden. `masks.topics(range)` lists the
+//! topics that have such a span in a range of records.
 
 use crate::{backend::context::Api, http::error::ApiError};
 use cretoai_search::{Notice, Search};
@@ -27,7 +29,9 @@ impl Api {
         }
 
         // A hidden span overlaps the range, but the range may lie between two of the span's
-        // entries. So the topic's first record from the start of the range must be within it.
+        // entries, and hold none. So this looks for the topic's first record from the start of the
+        // range, and checks that it is within the range. If the page has no record, `page.next` is
+        // where the backend stopped looking.
         let limit = 1;
         let page = self.ledger.records(records.start, limit, Some(topic.clone())).await?;
         Ok(page.records.first().map_or(page.next, |record| record.sequence) <= last)
@@ -41,6 +45,7 @@ impl Api {
     /// Warns if the topics and records of a search have hidden entries. The warning must not
     /// depend on any other filter, or it would confirm a guess of a hidden entry's content.
     pub(crate) async fn hidden_warning(&self, search: &Search) -> Option<Notice> {
+        // A search that can match nothing misses nothing.
         if search.is_empty() {
             return None;
         }

@@ -5,7 +5,8 @@
 //! *height*. A vertex refers to its parent in that lane, and links to vertices of other lanes, so
 //! all of them form a directed acyclic graph.
 //!
-//! Callers of the client library may construct a [`VertexView`], so the edges are kept beside it.
+//! Callers of the client library may construct a [`VertexView`], and new fields would break their
+//! code. So the edges are kept beside it, and both are flattened into one JSON object.
 
 use cretoai_client::api::VertexView;
 use cretoai_ledger::OrderedVertex;
@@ -58,6 +59,8 @@ impl LinkedVertex {
     /// Converts the vertex at this height of a lane.
     #[must_use]
     pub fn new(vertex: OrderedVertex, lane: NodeId, height: Height) -> Self {
+        // A `Tip` is a height with the hash of the vertex there. At height 1, the parent gets
+        // height 0, for which `VertexLink::to` returns no link.
         let parent = Tip { height: Height(height.0.saturating_sub(1)), id: vertex.parent };
         let links = vertex.links.iter().filter_map(|link| VertexLink::to(link.author, link.tip));
         let edges = Edges { parent: VertexLink::to(lane, parent), links: Some(links.collect()) };

@@ -4,6 +4,10 @@
 //! them through [`context::Api`]. Two middlewares check every read before its handler runs:
 //! `freshness` that the server is not behind, and `continuity` that the reader's position has
 //! survived any restore from a backup.
+//!
+//! A *backend* is what holds the ledger's data for the routes: a node's own store, or the nodes
+//! behind a gateway, the proxy in front of them. A reader's *position* is the point in the ledger
+//! from which it continues to read.
 
 pub(crate) mod binary_record;
 pub(crate) mod body;

@@ -8,6 +8,10 @@
 //! In the descriptions, a *payload* is the bytes that a client submits, an *entry* is a payload
 //! that holds a log event, a *vertex* is one node's block of payloads, and a *record* is one
 //! numbered step of the ledger's *chain*. A *stale read* is served by a server that may be behind.
+//!
+//! A *node* holds the ledger, and a *gateway* is the proxy in front of the nodes. Both serve this
+//! document. A restore from a backup starts a new chain, so a reader's *position* (where it
+//! continues to read) is valid only together with its chain.
 
 use crate::{
     backend::{
@@ -125,7 +129,8 @@ impl<const STATUS: u16> IntoResponses for ErrorResponse<STATUS> {
     }
 }
 
-/// The failures of an OTLP request. One that never reaches the intake gets a problem document.
+/// The failures of an OTLP request. The *intake* (the handlers for log shippers) responds in OTLP's
+/// own format, but a request that never reaches it gets a problem document.
 pub(crate) struct OtlpFailure;
 
 impl IntoResponses for OtlpFailure {
@@ -394,6 +399,7 @@ fn render(mut document: OpenApiDocument, description: Description) -> String {
     describe_positions(&mut document);
     describe_stale_reads(&mut document);
     describe_retries(&mut document);
+    // This copies each GET, so it must follow the functions that add parameters to those.
     describe_posted_reads(&mut document);
     describe_gateway(&mut document);
 
@@ -441,6 +447,7 @@ pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
             "/openapi.json",
             get(async move || ([(header::CONTENT_TYPE, "application/json")], tag, text)),
         )
+        // The redirect is relative, so that it keeps the path prefix of a reverse proxy.
         .route("/docs", get(async || Redirect::permanent("docs/")))
         .route("/docs/", get(move || index(String::new())))
         .route(

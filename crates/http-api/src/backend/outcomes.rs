@@ -7,6 +7,10 @@
 //! `Idempotency-Key` and `Valid-Until` (together a [`Naming`]), and an ID executes at most once. A
 //! [`Place`] is the position and the outcome of an ordered payload.
 //!
+//! A payload is valid for the 60 s that end at its `Valid-Until`. Three errors have similar names:
+//! `early` and `expired` are for a payload that was ordered before or after that time, and `late`
+//! is for one that is submitted after it and has not executed.
+//!
 //! Invariant: an error that invites a retry says how to submit the same bytes again so that they
 //! execute at most once.
 
@@ -68,7 +72,8 @@ pub(crate) fn not_kept(id: &Hash, idempotency: Naming) -> ApiError {
 }
 
 /// Returns the 400 for a payload whose validity has ended, and which did not execute up to
-/// `newest`, the newest record that this server has. A server that is behind knows no more.
+/// `newest`, the newest record that this server has. A server that is behind knows no more. The
+/// *validators* in its text are the nodes that vote.
 pub(crate) fn late(id: &Hash, idempotency: Naming, now_ms: u64, newest: u64) -> ApiError {
     let until = idempotency.valid_until_ms;
     let detail = format!(
@@ -83,6 +88,7 @@ pub(crate) fn late(id: &Hash, idempotency: Naming, now_ms: u64, newest: u64) -> 
 }
 
 /// Returns the 503 for a payload whose validity has ended, but which a decision may still execute.
+/// A decision has the time at which it was proposed, and the nodes may take long to agree on it.
 pub(crate) fn undecided(id: &Hash, idempotency: Naming) -> ApiError {
     let detail = format!(
         "Valid-Until: {} has passed, but a proposal from before may still be decided, and execute \
@@ -114,6 +120,7 @@ fn with_position(error: ApiError, position: &Place) -> ApiError {
     match position_headers(position) {
         Ok(headers) => headers.into_iter().fold(error, |error, (name, value)| match name {
             Some(name) => error.header(name, value),
+            // `HeaderMap` omits the name only for a repeated header, and these have none.
             None => error,
         }),
         Err(internal_error) => internal_error,
@@ -132,7 +139,8 @@ pub(crate) fn expired(id: &Hash, position: &Place) -> ApiError {
     with_position(error, position)
 }
 
-/// Returns the 410 for a payload that executed, but that the admins have hidden since.
+/// Returns the 410 for a payload that executed, but that the admins have hidden since by a signed
+/// *erasure order*. Its *receipt*, the proof that it executed, stays available.
 pub(crate) fn erased(id: &Hash, position: &Place) -> ApiError {
     let detail = format!(
         "payload {id} executed at sequence {}, and an erasure order hides it",

@@ -25,7 +25,8 @@ use std::ops::RangeInclusive;
 /// `docs/openapi.json`.
 pub(crate) const MAX_INTEGER: u64 = i64::MAX.unsigned_abs();
 
-/// Returns true if a route takes a position in the ledger, such as `from` or `cursor`.
+/// Returns true if a route takes a position in the ledger, such as `from` or `cursor`. A middleware
+/// checks on these routes that the position has survived any restore from a backup.
 pub(crate) fn takes_position(path: &str) -> bool {
     let routes = [
         "/v1/counts",
@@ -196,7 +197,8 @@ pub(crate) fn time(field: &'static str, text: &str) -> Result<u64, ApiError> {
         })
 }
 
-/// Parses an optional sequence. It starts at 1, because 0 is the chain's definition and no record.
+/// Parses an optional sequence. It starts at 1, because 0 stands for the file that defines the
+/// ledger (its genesis), which is no record.
 pub(crate) fn sequence(
     field: &'static str,
     text: Option<&str>,
@@ -234,8 +236,9 @@ pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
         let max_bytes = Topic::MAX_BYTES;
         let expected =
             format!("a topic: 1 to {max_bytes} bytes of UTF-8 without control characters");
-        // This character stands for bytes of the query that are not UTF-8. Topics in another
-        // encoding would all become the same one.
+        // Decoding the query has put the replacement character in place of bytes that are not
+        // UTF-8. It is rejected, because different topics in another encoding would all become the
+        // same one.
         let is_whole = !text.contains(char::REPLACEMENT_CHARACTER);
         match Topic::new(text) {
             Ok(topic) if is_whole => Ok(topic),
@@ -245,7 +248,8 @@ pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
     text.map(read).transpose()
 }
 
-/// Parses the topic of a submission, and fails with 403 unless the caller may write to it.
+/// Parses the topic of a submission, and fails with 403 unless the caller may write to it. `topics`
+/// is what the caller's token grants, and `None` grants all.
 pub(crate) fn permitted_topic(
     text: Option<&str>,
     topics: Option<&TopicGrant>,

@@ -3,9 +3,10 @@
 //! Such an event is stored as several *parts*, followed by an *entry* that lists their IDs with the
 //! event's size and SHA-256 digest. Each of these is a payload under the same topic (label).
 //!
-//! An entry is written after its parts, so retention, a snapshot or a late restore can leave it
-//! without them. Such an event is *incomplete* for good, and fails only itself. That is different
-//! from a part that cannot be read just now, which is an error.
+//! An entry is written after its parts, so a server can have it without them: retention deletes the
+//! oldest data first, and a node that joined from a snapshot, or a ledger that was restored from a
+//! backup, may start between the two. Such an event is *incomplete* for good, and fails only
+//! itself. That is different from a part that cannot be read just now, which is an error.
 
 use crate::{
     backend::{context::Api, traits::Lookup},
@@ -18,13 +19,15 @@ use futures::{StreamExt, stream};
 /// The number of parts that are read concurrently.
 const PART_READS: usize = 8;
 
-/// Returns true if a lookup failed because the data is pruned, expired, or given up as lost.
+/// Returns true if a lookup failed because the data is gone for good: a node has deleted (*pruned*)
+/// it, it has expired from the archive, or an administrator has accepted its loss.
 pub(crate) fn is_gone(error: &ApiError) -> bool {
     error.is_before_first() || error.code() == "records_lost"
 }
 
 impl Api {
-    /// Returns the reassembled event, or `None` if any of its parts cannot be read now.
+    /// Returns the reassembled event, or `None` if any of its parts cannot be read now. Unlike
+    /// `read_parts`, it does not tell an error from an incomplete event.
     pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
         self.read_parts(view).await.ok().flatten()
     }
@@ -46,6 +49,7 @@ impl Api {
                 Some(Stored::Part(part)) if event.len() + part.data.len() <= size => {
                     event.extend(part.data)
                 }
+                // The part is missing, is no part, or exceeds the size that the entry states.
                 _ => return Ok(None),
             }
         }
@@ -73,7 +77,8 @@ impl Api {
         })
     }
 
-    /// Fails while a node copies older records, because a part that it lacks may yet arrive.
+    /// Fails during a *backfill*, in which a node that joined late copies the ledger's older blocks
+    /// from its peers. A part that it lacks may then yet arrive.
     pub(crate) fn check_backfill(&self) -> Result<(), ApiError> {
         match self.ledger.report().backfill {
             Some(_) => Err(ApiError::not_ready("this node is still copying older records")),
@@ -81,9 +86,10 @@ impl Api {
         }
     }
 
-    /// Reads an entry or a part by its ID, if it has executed (was stored) under `topic`. The
-    /// caller may not be permitted to read other topics.
+    /// Reads an entry or a part by its ID, if it has executed (was stored) under `topic`. One under
+    /// another topic counts as missing, because the caller may not be permitted to read that topic.
     async fn stored_in(&self, topic: &str, id: Hash) -> Result<Option<Stored>, ApiError> {
+        // The `None` says that the payload's expiry time is unknown, which would narrow the lookup.
         let found = match self.ledger.lookup(id, None).await {
             Err(error) if is_gone(&error) => None,
             located => located?.found(),

@@ -3,6 +3,10 @@
 //! Each event becomes an *entry*, which is submitted to the ledger as a *payload*. A request states
 //! its [`Demand`] to a backend that has a queue, and waits for a [`Permit`]. With that it submits
 //! its payloads in bounded groups, called *windows*.
+//!
+//! Only a gateway, the proxy in front of the ledger's nodes, has such a queue. At a node, the
+//! intake builds a permit of its own, which submits at once. A request is admitted as a whole, so
+//! it asks only once for all its windows.
 
 use crate::backend::submission::Submission;
 use cretoai_types::{Hash, Payload, Topic};
@@ -30,8 +34,9 @@ pub struct Demand {
     pub memory: usize,
     /// Whether an earlier attempt has stored a part of the request.
     pub is_resumed: bool,
-    /// Whether the caller sent an idempotency key. A retry then submits the same ids, so nobody
-    /// needs an outcome that comes after the request has ended.
+    /// Whether the caller sent an idempotency key and an expiry time. A retry then submits the same
+    /// payload ids, which the ledger stores only once, so nobody needs to learn whether a payload
+    /// was stored after the request has ended.
     pub is_idempotent: bool,
     /// How long the request may wait to be admitted.
     pub timeout: Duration,
@@ -40,6 +45,7 @@ pub struct Demand {
 /// Lets an admitted request submit all its windows. Dropping the permit ends the request.
 pub trait Permit: Send + Sync {
     /// Submits one window, whose payloads all expire at the same time. They may wait for up to
-    /// `linger` to share a round of consensus with others.
+    /// `linger` to share a round of consensus with others. The result is the handle on which the
+    /// request waits until they are stored.
     fn submit(&self, payloads: Vec<Payload>, linger: Duration) -> Submission;
 }

@@ -27,8 +27,9 @@ use std::sync::{Arc, LazyLock};
 pub(crate) const ROUTES: [&str; 3] = ["/v1/entries", "/v1/counts", "/v1/export"];
 /// The bytes that a form may have unescaped, as `curl --data` sends them, but a URI may not.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>');
-/// The bytes of all forms that are being received. A gateway reads a form before it checks the
-/// token, so forms do not share the budget of writes.
+/// The memory budget for all forms that are being received. A gateway (the proxy in front of the
+/// nodes) reads a form before it checks the token. Forms therefore do not share the budget of
+/// writes, which callers without a token could otherwise use up.
 static RECEIVING: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(16 << 20));
 
 /// Marks a request that arrived as a POST, and that [`rewrite_posted_read`] has turned into a GET.
@@ -62,6 +63,7 @@ pub async fn rewrite_posted_read(request: &mut Request) -> Result<(), ApiError> 
     let form = match read_body_with_length(&PARAMETERS, length, body, &mut RECEIVING.charge(caller))
         .await
     {
+        // A body of unknown length has turned out to be empty, so it adds no parameters.
         Err(error) if error.code() == "empty" => return Ok(()),
         form => form?,
     };

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 /// adds it to the extensions of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StaleRead {
-    /// The last record that the response reflects.
+    /// The number of the last record that the response reflects.
     pub sequence: u64,
     /// Events and erasure orders after this time may be missing, in Unix milliseconds.
     pub since_ms: u64,

@@ -1,7 +1,8 @@
 //! Limits the number of open streaming responses, for each caller and in total.
 //!
-//! Invariant: no caller keeps others from following the ledger. When all slots are in use, the
-//! oldest stream of the caller that has most ends, and another caller gets its slot.
+//! A *caller* is a client's IP address, and each open stream holds one *slot*. Invariant: no caller
+//! keeps others from following the ledger. When all slots are in use, the oldest stream of the
+//! caller that has most ends, and another caller gets its slot.
 
 use cretoai_serve::Caller;
 use std::{

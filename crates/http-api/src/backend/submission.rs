@@ -4,6 +4,13 @@
 //! stored it for good, which makes its event *final*. The intake (the routes for log shippers)
 //! submits one group, a *window*, at a time. The backend *settles* the [`Submission`] by reporting
 //! which payloads executed, so that a retry can store only the rest.
+//!
+//! A submission passes these stages:
+//!
+//! 1. It is queued in the backend, and its timeout does not run yet.
+//! 2. `mark_sent` says that the payloads are on their way to the ledger, and starts the timeout.
+//! 3. `fail` may give the waiting request an error. Some payloads can still execute after that.
+//! 4. `settle` reports the result, which may be long after the request has ended.
 
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
@@ -57,7 +64,8 @@ impl Submission {
         self.0.sent_at.get_or_init(|| now);
     }
 
-    /// Gives a waiting request its error. Only the first one counts.
+    /// Gives a waiting request its error. Only the first one counts, so the result of `set` is
+    /// dropped.
     pub fn fail(&self, error: ApiError) {
         drop(self.0.failure.set(error));
     }
@@ -89,11 +97,14 @@ impl Submission {
                 biased;
                 error = self.0.failure.wait() => return Err(error.clone()),
                 Settlement { ids, .. } = self.settled() => {
+                    // If an id is missing, the request fails, with the backend's error if it has
+                    // one.
                     let error = || self.0.failure.get().cloned().unwrap_or_else(not_final);
                     return ids.iter().copied().collect::<Option<_>>().ok_or_else(error);
                 }
                 () = sleep_until(sent_at.unwrap_or_else(Instant::now) + timeout) => {
-                    // Payloads that were still queued have not used up their timeout.
+                    // Payloads that were still queued when this round began have not used up their
+                    // timeout. The loop then starts again, and reads `sent_at` anew.
                     if sent_at.is_some() {
                         return Err(not_final());
                     }

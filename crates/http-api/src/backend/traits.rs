@@ -1,7 +1,8 @@
 //! The traits through which the routes read and write the ledger.
 //!
-//! A node implements them on its own store, a gateway on the matching responses of a *weak quorum*
-//! (enough nodes to include an honest one), and a history reader on the archive in a bucket.
+//! Three kinds of server implement them. A node uses its own store. A *gateway*, the proxy in front
+//! of the nodes, uses the matching responses of a *weak quorum* (enough nodes to include an honest
+//! one). A *history reader* serves old data from the archive in a bucket, and has no writes.
 //!
 //! A *payload* is the bytes that a client submits, with an optional label (its *topic*) and a
 //! validity window. An *entry* is a payload that holds a log event.
@@ -12,6 +13,13 @@
 //!
 //! The records form a *chain*, which a signed *genesis* defines. A restore from a backup starts a
 //! new chain that *continues* the old one. Nodes *prune* (delete) old records.
+//!
+//! An *epoch* is a period with a fixed set of validators. Its *end* is an `EpochStep`: the
+//! certificate in which those validators sign the epoch's last state, and the next set. A verifier
+//! follows these steps from the genesis to learn whose signatures count.
+//!
+//! Several methods that do no I/O still return a `Result`, because they fail while the server is
+//! not ready. Handlers also call them as a check of readiness.
 
 use crate::{
     backend::{
@@ -63,7 +71,9 @@ pub trait ReadBackend: Send + Sync {
     /// Searches the whole range of a search, or fails.
     fn search(&self, search: Search) -> BackendFuture<'_, Found>;
 
-    /// Returns one page of a scan.
+    /// Returns one page of a *scan*, a search whose page ends after a fixed number of examined
+    /// entries, so that honest nodes return equal pages. The default is the 404 by which a caller
+    /// learns that the backend has no scans.
     fn scan(&self, _scan: Scan) -> BackendFuture<'_, Scanned> {
         ready(Err(ApiError::no_such_path("searches without q"))).boxed()
     }
@@ -76,7 +86,7 @@ pub trait ReadBackend: Send + Sync {
 
     /// Returns the first sequence that does not come from a bucket. Pages of earlier records end on
     /// a timer, and cost several round trips however few entries they have, so they are not
-    /// requested in small steps.
+    /// requested in small steps. The default of 0 means that no record comes from a bucket.
     fn archived_before(&self) -> u64 {
         0
     }
@@ -99,7 +109,8 @@ pub trait ReadBackend: Send + Sync {
         Ok(StaleRead { sequence: status.sequence, since_ms: status.time_ms })
     }
 
-    /// Counts the entries in the range, the topics and the sender of a search.
+    /// Counts the entries of each *source*, a pair of topic and sender, that lie within the range,
+    /// the topics and the sender of a search.
     fn sources(
         &self,
         search: Search,
@@ -113,7 +124,7 @@ pub trait ReadBackend: Send + Sync {
         ready(Ok(Arc::default())).boxed()
     }
 
-    /// Returns true if an order hides an entry of a topic, even one whose record is pruned.
+    /// Returns true if an erasure order hides an entry of a topic, even one whose record is pruned.
     fn has_hidden_entries<'a>(&'a self, topic: &'a Topic) -> BackendFuture<'a, bool> {
         async move {
             Ok(self
@@ -220,7 +231,9 @@ pub trait ReadBackend: Send + Sync {
     /// The reason why no client is served now.
     fn first(&self) -> Result<Sequence, ApiError>;
 
-    /// Returns the first sequence that this server keeps, if the chain has older ones.
+    /// Returns the first sequence that this server keeps, if the chain has older ones. At a node
+    /// this differs from `first` after a restore: a node that joined then starts after 1, but has
+    /// pruned nothing.
     ///
     /// # Errors
     /// The reason why no client is served now.
@@ -309,8 +322,9 @@ pub trait WriteBackend: Send + Sync {
         Ok(())
     }
 
-    /// Waits until a decoded intake request may submit all its entries. A backend without a queue
-    /// returns no permit, and gets each window through [`Self::commit`].
+    /// Waits until a decoded intake request may submit all its entries, and returns the permit
+    /// through which it submits them in groups (*windows*). A backend without a queue returns no
+    /// permit, and gets each window through [`Self::commit`].
     fn admit_request(&self, _demand: Demand) -> BackendFuture<'_, Option<Box<dyn Permit>>> {
         ready(Ok(None)).boxed()
     }
@@ -321,7 +335,8 @@ pub trait WriteBackend: Send + Sync {
         Duration::ZERO
     }
 
-    /// Returns the intake's rules, which also name the topics that are reserved for it.
+    /// Returns the intake's *rules*, the configuration of how the events of each topic are split
+    /// and stored. They also name the topics that are reserved for the intake.
     fn intake_rules(&self) -> Option<Rules>;
 
     /// Returns true if a gateway may write its entries here, with the header [`crate::RELAYED`].
@@ -338,14 +353,15 @@ pub trait WriteBackend: Send + Sync {
     fn count_rejection(&self) {}
 
     /// Returns the id of a payload that was valid only before the chain was restored from a backup.
-    /// It covers the id of the chain of that time. Any other payload has no such id.
+    /// A payload's id is a hash that includes the chain's id, so that payload has its id from the
+    /// older chain. Returns `None` for any other payload.
     fn older_id<'a>(&'a self, payload: &'a Payload) -> BackendFuture<'a, Option<Hash>>;
 
     /// Returns proofs that validators broke a rule, at most `count` from number `first` on.
     fn evidence(&self, first: usize, count: usize) -> BackendFuture<'_, EvidenceList>;
 
-    /// Returns the archiver that serves the log of anchors, the record hashes that outside
-    /// witnesses have signed.
+    /// Returns the client of the *archiver*, the process that copies records to the bucket. It also
+    /// serves the log of *anchors*, the record hashes that outside witnesses have signed.
     fn anchor_log(&self) -> Option<&cretoai_client::Server> {
         None
     }
@@ -455,6 +471,8 @@ impl Located {
 /// Returns the error for a payload that is in none of a backend's records.
 pub fn unknown_payload(backend: &(impl ReadBackend + ?Sized), id: &Hash) -> ApiError {
     let unknown = ApiError::unknown_payload(id);
+    // The error says why older records were not searched: the server has pruned them, or it joined
+    // after a restore and never had them.
     match (backend.pruned(), backend.first()) {
         (Ok(Some(first)), _) => unknown.possibly_pruned(first),
         (_, Ok(first)) if first > Sequence(1) => unknown.without_chain_start(first),
@@ -496,7 +514,8 @@ pub enum Progress {
     Pending,
     /// A decision ordered this copy. Another one may have executed before.
     Ordered(Place),
-    /// The payload was given up. A decision may order it all the same.
+    /// The server has given the payload up, and no longer waits for it. A decision may order it all
+    /// the same.
     Abandoned,
 }
 

@@ -2,8 +2,9 @@
 //!
 //! A *payload* is the bytes that a client has stored in the ledger, and its *receipt* is the proof
 //! of that. A client may cache the receipt of a stored payload for ever. It must revalidate any
-//! other response that has an ETag, because the admins may hide a payload later, and the address
-//! may serve another ledger tomorrow. Responses without an ETag are not stored.
+//! other response that has an ETag, because the admins may hide a payload from all reads later, and
+//! the server's address may serve another ledger tomorrow. Responses without an ETag are not
+//! stored.
 
 use crate::http::layer::Layered;
 use axum::{
@@ -97,7 +98,7 @@ fn weight(accept: &[&str], main: &str, sub: &str) -> u32 {
     best_weight
 }
 
-/// Returns true if the client prefers JSON to raw bytes, which are the default.
+/// Returns true if the client prefers JSON to raw bytes, which are the default and win a tie.
 pub(crate) fn wants_json(headers: &HeaderMap) -> bool {
     let accept: Vec<&str> =
         headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();

@@ -64,12 +64,14 @@ impl ApiError {
     }
 
     /// Returns true if the request failed because it reaches before the oldest record that is kept.
+    /// The record was pruned here, or has expired from the archive too.
     #[must_use]
     pub fn is_before_first(&self) -> bool {
         matches!(self.code, "pruned" | "records_expired")
     }
 
-    /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
+    /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry. A
+    /// failure is temporary if its status is 5xx, 408 or 429. Any other is returned as it is.
     #[must_use]
     pub fn retryable(mut self) -> Self {
         if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
@@ -165,7 +167,9 @@ impl ApiError {
             .retry_after_ms(1_000)
     }
 
-    /// Returns the 503 for a server that may lack a record that would change the response.
+    /// Returns the 503 for a server that may lack a record that would change the response. A
+    /// *quorum* is enough nodes to make a decision, and an *erasure order* is an instruction from
+    /// the admins that hides stored events.
     #[must_use]
     pub fn not_current() -> Self {
         let detail = "this server is behind, or cannot tell because it reaches no quorum, so it may \
@@ -204,7 +208,8 @@ impl ApiError {
         self.fix(OLDER_PAYLOAD_FIX)
     }
 
-    /// Adds that this server joined the ledger after a restore, and never had its first records.
+    /// Adds that this server joined the ledger after a restore from a backup, and never had its
+    /// first records.
     pub(crate) fn without_chain_start(mut self, first: Sequence) -> Self {
         self.detail = format!(
             "{}; it does not hold the start of the chain, so the payload may be in a record before \

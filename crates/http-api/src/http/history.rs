@@ -4,6 +4,9 @@
 //! their oldest records, which stay in the *archive*, a set of objects in a bucket. The *history
 //! reader* serves those to the *gateway*, the proxy that clients talk to. Records can also *expire*
 //! from the archive, and are then gone for good.
+//!
+//! The archive consists of *objects*, immutable files that each hold a range of records, and that
+//! may be encrypted. The *archiver* is the process that writes them.
 
 use crate::http::error::ApiError;
 use axum::http::StatusCode;
@@ -35,10 +38,11 @@ impl fmt::Display for HistoryRange {
 impl HistoryRange {
     /// The response header that carries the range.
     pub const HEADER: &str = "x-creto-history";
-    /// The request header with the last sequence that the nodes have pruned.
+    /// The request header with the last sequence that the nodes have pruned. The gateway needs the
+    /// archive to reach that far, or some records are in neither place.
     pub const NEEDED: &str = "x-creto-history-needed";
-    /// The request header that limits the lookup of a submission to the records of its validity
-    /// window, which ends at this time.
+    /// The request header that limits the lookup of a client's submission to the records in which
+    /// it can be. A submission is stored only within its validity window, which ends at this time.
     pub const VALID_UNTIL: &str = "x-creto-history-valid-until";
 
     /// Parses the header. Later versions may append words.
@@ -133,11 +137,13 @@ pub enum HistoryFault {
     Missing,
     /// An object does not match its hash.
     Damaged,
-    /// An object is in an archive storage class.
+    /// An object is in a cold storage class of the bucket, from which it cannot be read directly.
     Archived,
-    /// The key ring lacks an object's key.
+    /// An object is encrypted with a key that is not in the *key ring*, the backup keys that the
+    /// reader was given.
     Encrypted,
-    /// An object or the archive is of another history.
+    /// An object or the archive is of another history: its records are not those that the chain
+    /// continues.
     Forked,
     /// The archive ends before the nodes' first record.
     Gap,
@@ -177,7 +183,8 @@ impl HistoryFault {
     }
 }
 
-/// Returns true if a stream must end with this error, instead of waiting for it to pass.
+/// Returns true if a stream must end with this error, instead of waiting for it to pass. That holds
+/// for records that are gone (410), and for every history fault but `Unavailable`.
 pub(crate) fn ends_stream(error: &ApiError) -> bool {
     error.status() == StatusCode::GONE
         || HistoryFault::of(error.code()).is_some_and(|fault| fault != HistoryFault::Unavailable)

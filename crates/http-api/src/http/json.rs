@@ -18,7 +18,7 @@ pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     }
 
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    // serde would read an array as the fields in order.
+    // serde would accept an array, and read its elements as the struct's fields in order.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err("it is an array, not an object".to_owned());
     }
@@ -46,6 +46,7 @@ pub(crate) fn data(text: &str) -> Result<Vec<u8>, ApiError> {
         }
         Some(data) if data.is_empty() => ("is empty", "send at least 1 byte"),
         Some(data) => return Ok(data),
+        // `None` means that decoding has failed. The remaining arms only find the likely cause.
         None if text.contains(['\n', '\r']) => {
             ("has a line break", "send Base64 on one line, as `base64 -w0` writes it")
         }

@@ -11,12 +11,14 @@ use futures::{FutureExt, future::BoxFuture};
 use std::sync::Arc;
 use tower::Service;
 
-/// A router, with the layers around it.
+/// A router, with the layers around it. It is one function from a request to a response, and each
+/// layer wraps it in another.
 #[derive(Clone)]
 pub struct Layered(Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>);
 
 impl Layered {
-    /// Wraps this router in one more layer, which gets every request and may pass it on.
+    /// Wraps this router in one more layer, which gets every request and may pass it on. `layer`
+    /// receives the inner router as its first argument, and calls `handle` on it to do so.
     #[must_use]
     pub fn within<F: Future<Output = Response> + Send + 'static>(
         self,

@@ -6,6 +6,9 @@
 //! For example, `?topics=a` would store a submission without its topic (its label), and `?start=5`
 //! would list the ledger's records from the beginning. Each group of routes has a list of the
 //! parameters that it guards.
+//!
+//! A *record* is a block of the ledger, and its number is its *sequence*. A *vertex* is one node's
+//! block of submissions, and an event's *subject* is what it is about.
 
 use crate::http::error::ApiError;
 use axum::http::{StatusCode, Uri};
@@ -44,6 +47,7 @@ const KEY: Guarded = Guarded {
 };
 const VALID_UNTIL: Guarded =
     Guarded { name: None, stem: "validuntil", synonyms: &[], fix: "send the header Valid-Until" };
+/// The list of records can start at a time or a vertex, but the stream of records cannot.
 const STREAM_START: Guarded = Guarded {
     name: None,
     stem: "vertex",
@@ -68,6 +72,7 @@ const SUBJECT: Guarded = Guarded {
     synonyms: &[],
     fix: "a raw payload has no subject; send the event to POST /v1/intake/{topic}",
 };
+/// The filters of a search, which an extract would ignore.
 const FILTER: Guarded = Guarded {
     name: None,
     stem: "subject",
@@ -128,6 +133,7 @@ pub(crate) fn check_spelling(uri: &Uri, guarded: &[Guarded]) -> Result<(), ApiEr
             continue;
         }
 
+        // The exact name of another parameter of the route is no misspelling of this one.
         let is_known = |name: &str| guarded.iter().any(|other| other.name == Some(name));
         if let Some(name) = names.clone().find(|name| !is_known(name) && parameter.is_near(name)) {
             let detail = format!("this route has no query parameter {name:?}");

@@ -4,7 +4,8 @@
 //! server must not guess the topic from `/v1/intake/acme/orders`: the last segment may as well be a
 //! suffix, as in `/batch`, or a mistake, and an event stored under a wrong topic cannot be deleted.
 //! So the client repeats the topic in the parameter `topic`, and the server encodes the segment
-//! again.
+//! again. For example, `/v1/intake/acme/orders/batch?topic=acme/orders` becomes
+//! `/v1/intake/acme%2Forders/batch`, with the same query.
 
 use axum::{
     extract::{Query, Request},
@@ -25,7 +26,8 @@ pub(crate) fn hint(path: &str) -> Option<String> {
     })
 }
 
-/// Returns the segments of a path after a proxy has merged its slashes and resolved its dots.
+/// Returns the segments of a path after a proxy has merged its slashes and resolved its dots. Two
+/// paths are compared in this form, because the proxy may have done that to the topic too.
 fn normalized(path: &str) -> Vec<&str> {
     let mut segments = Vec::new();
     for segment in path.split('/') {

@@ -5,6 +5,13 @@
 //! validity that ends at `Valid-Until`. It is stored if it has *executed* in one of the ledger's
 //! *records*, the blocks that are numbered by *sequence*. An entry counts as *absent* only if it
 //! has not executed and never can. While that is open, the request gets a 503.
+//!
+//! A request is *expired* once that time has passed. It is then the retry of an attempt whose
+//! response was lost, and its entries were rebuilt with the same IDs. `check_expired` tries two
+//! methods:
+//!
+//! 1. `scan` reads the topic's records from the 60 s in which the entries were valid.
+//! 2. If that is impossible, `is_absent` looks up each entry by itself.
 
 use crate::{
     backend::submission::not_final,
@@ -37,6 +44,9 @@ impl WriteApi {
     /// Returns true if an expired payload did not execute and never will.
     async fn is_absent(&self, payload: Payload, now_ms: u64) -> Result<bool, ApiError> {
         let idempotency = Naming::of(&payload);
+        // `resolve_expired` returns what `POST /v1/payloads` would: 200 if the payload has
+        // executed, and 202 if it still may. The code `expired` means that it was ordered, but too
+        // late.
         match self.resolve_expired(payload, idempotency, now_ms).await {
             Ok((StatusCode::OK, _)) => Ok(false),
             Ok(_) => Err(not_final()),
@@ -59,8 +69,10 @@ impl WriteApi {
     }
 
     /// Reads the records of the entries' common validity, and returns for each entry whether it is
-    /// absent. `None` means that those records are deleted, from before a restore, or too many.
+    /// absent. `None` means that those records are deleted, from before a restore from a backup, or
+    /// too many.
     async fn scan(&self, entries: &[Payload], now_ms: u64) -> Result<Option<Vec<bool>>, ApiError> {
+        // All entries have the same topic and validity, so the last one stands for all.
         let Some(last) = entries.last() else { return Ok(None) };
         let first = self.ledger.first()?;
         let valid_until_ms = last.valid_until_ms;
@@ -77,6 +89,7 @@ impl WriteApi {
         let end = self.end_of_validity(valid_until_ms).await?;
         let ids = Payload::ids(entries, chain_id(&*self.ledger)?);
         let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+        // Every entry starts as absent, and is removed when a record shows that it executed.
         let mut absent: HashSet<&str> = ids.iter().map(String::as_str).collect();
         for _ in 0..MAX_PAGES {
             let has_read_whole_validity = end.is_some_and(|end| end <= from);
@@ -111,6 +124,7 @@ impl WriteApi {
         let now_ms = self.live.time_ms()?;
         let is_absent: Vec<bool> = match self.scan(&entries, now_ms).await {
             Ok(Some(is_absent)) => is_absent,
+            // Any error fails the request, except the one for records that are deleted.
             Err(error) if !error.is_before_first() => return Err(error),
 
             // The records cannot be scanned, so each entry is looked up.

@@ -8,6 +8,11 @@
 //! Only the intake writes envelopes, so that an entry's sender is the server's statement and not
 //! the caller's. A node makes an exception for a request that is marked with [`RELAYED`], and
 //! accepts a sender only from an [`AuthenticatedGateway`].
+//!
+//! The intake's *rules* say how the events of certain topics are split and stored. A raw payload
+//! would bypass them, so such a topic is reserved for the intake. A gateway has rules of its own,
+//! and so does a node that was configured with them. Such a server *is its own intake*, and accepts
+//! no relayed entries.
 
 use crate::{
     backend::grant::TopicGrant,
@@ -33,8 +38,8 @@ pub const RELAYED_FIELD: &str = "X-Creto-Relayed-Entries";
 #[derive(Clone, Copy, Debug)]
 pub struct AuthenticatedGateway;
 
-/// Topics that only the server itself writes. A layer before the router adds them to the extensions
-/// of a request.
+/// Topics that only the server itself writes, such as those in which a gateway records who has used
+/// the API. A layer before the router adds them to the extensions of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct ReservedTopics(pub &'static [&'static str]);
 
@@ -113,12 +118,14 @@ impl WritePermissions {
         matches!(self.relay, Relay::Unauthenticated | Relay::Authenticated) && self.topics.is_none()
     }
 
-    /// Rejects a raw payload that a reader could mistake for an entry.
+    /// Rejects a raw payload that a reader could mistake for an entry, or whose topic is reserved.
+    /// The caller checks `topics` separately.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         check_reserved(self.reserved.as_ref(), topic)?;
 
-        // `cretoai_entry::is_reserved` recognizes an envelope. This check precedes the rules of
-        // topics, so that a gateway learns that no retry will succeed.
+        // `cretoai_entry::is_reserved` recognizes an envelope. This check precedes the one for a
+        // topic with a rule, because its `RELAYED_FIELD` tells a gateway that this server refuses
+        // all relayed entries, so that no retry will succeed.
         if self.relay == Relay::Refused && cretoai_entry::is_reserved(data) {
             let detail = "this server is its own intake, and accepts no entries from a gateway";
             return Err(intake_only("reserved_envelope", RELAYED_FIELD, detail));

@@ -2,8 +2,8 @@
 //!
 //! A *payload* is the bytes that a client submits. It has *executed* once the ledger has stored it
 //! for good, and it is *final* once its outcome cannot change. Its *key* (`Idempotency-Key`) and
-//! its `Valid-Until`, together a [`Naming`], make a retry safe. A gateway *relays* its clients'
-//! writes to a node through this route.
+//! its `Valid-Until`, together a [`Naming`], make a retry safe. A *gateway*, the proxy in front of
+//! the ledger's nodes, *relays* its clients' writes to a node through this route.
 //!
 //! Invariant: a batch has the same effect as one request for each of its payloads, and counts as
 //! that many. Each payload becomes final, or is rejected, by itself. A sender that names no key may
@@ -53,7 +53,8 @@ const MAX_PAYLOADS: usize = 256;
 /// The route's path with its colon percent-encoded, as generated clients may write it.
 const ENCODED_PATHS: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
 
-/// Marks the error response to a batch of which some payloads have executed, or may still.
+/// Marks the error response to a batch of which some payloads have executed, or may still. A
+/// gateway's middleware reads it, so that it does not treat the request as one that stored nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct PartlyAccepted;
 
@@ -110,11 +111,15 @@ async fn submit_batch(
     request: Request,
 ) -> Result<Response, ApiError> {
     let caller = caller_of(caller);
+    // Only a gateway may send the binary form, which has its own handler and response.
     if permissions.is_relay() && has_type_of(request.headers(), &BINARY_BATCH) {
         let status = relay::submit(&api, caller, &permissions, request).await;
         return Ok(status.inspect_err(|_| api.live.count_rejection())?.into_response());
     }
 
+    // An error of this block rejects the whole batch. Otherwise it yields the result of each
+    // payload, and the error to send instead of a 200 if the batch had to execute whole and did
+    // not.
     let submit = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
@@ -140,6 +145,8 @@ async fn submit_batch(
             if reads_outcomes { None } else { defaults.generate_key(&batch.payloads, now_ms) };
         defaults.apply(&mut batch.payloads, now_ms)?;
 
+        // With a key that was just generated, no payload can be a retry. `settle_all` submits the
+        // payloads and waits for their outcomes.
         let is_new = generated.is_some();
         let settled =
             api.settle_all(caller, batch.payloads, is_new, &permissions, now_ms, wait).await;
@@ -151,6 +158,7 @@ async fn submit_batch(
 
     let results = unless_not_ready(results)?;
     if let Some(failure) = failure {
+        // A result has `payload` if it has executed or still may, and otherwise `problem`.
         let is_accepted = |result: &BatchAnswer| result.payload.is_some();
         let is_partly_accepted = results.answers.iter().any(is_accepted);
         let mark = if is_partly_accepted { Some(Extension(PartlyAccepted)) } else { None };
@@ -164,7 +172,8 @@ async fn submit_batch(
 }
 
 /// Returns the error for a batch of which some payloads have not executed. It is 503 while a retry
-/// can help any of them, and otherwise the error of the first rejected payload.
+/// can help any of them, and otherwise the error of the first rejected payload. Returns `None` if
+/// all have executed.
 fn batch_failure(settled: &[SubmitResult], idempotency: Naming) -> Option<ApiError> {
     let is_temporary = |result: &&SubmitResult| match result {
         Ok((status, _)) => *status != StatusCode::OK,

@@ -66,6 +66,7 @@ impl Capacity {
         if bytes > SMALL_CHARGE {
             return Err(out_of_memory());
         }
+        // The main budget is full, or this caller has used up its share of it.
         let mut charge = self.reserve.charge(caller);
         if charge.grow(bytes) { Ok(charge) } else { Err(out_of_memory()) }
     }

@@ -1,22 +1,31 @@
 //! Turns the log events of a request into entries, submits them, and waits until they are final.
 //!
-//! A *payload* is the ledger's unit of storage. Its id covers its bytes, its key and the end of its
-//! validity, and an id *executes* (is stored, and so is *final*) at most once. An *entry* is a
-//! payload that wraps one event in an *envelope* of metadata. An event that is too large for one
-//! payload is stored as *parts*, followed by an entry that lists them.
+//! A *payload* is the ledger's unit of storage: bytes, a *topic* (label), the end of its validity,
+//! and a *key*. The key is no cryptographic key, but 16 bytes that tell equal payloads apart. The
+//! payload's id is a hash of all four, and an id *executes* (is stored, and so is *final*) at most
+//! once. An *entry* is a payload that wraps one event in an *envelope* of metadata. An event that
+//! is too large for one payload is stored as *parts*, followed by an entry that lists them.
 //!
-//! A request is *named* if its caller sent `Idempotency-Key` and `Valid-Until`, and *expired* once
-//! that time has passed. An expired request can only be the retry of an earlier attempt, so its
-//! payloads are built to learn their ids, and are not submitted.
+//! `store` takes these steps:
 //!
-//! An envelope names its request and its position, so equal events are separate entries. The id of
-//! a request is random, unless its caller names it to make retries idempotent. Each payload of an
-//! unnamed request has its own random key, so that one payload does not help to confirm a guess of
-//! another from its id. A named request gets the same from [`Keys::Derived`].
+//! 1. It builds the entry of each event. An envelope names its request and the event's position in
+//!    it, so equal events are separate entries.
+//! 2. It collects payloads in a *window*, a group of bounded size, which bounds memory.
+//! 3. It submits a full window, and waits until all of it has executed before it builds the next,
+//!    which keeps their order. Each window has a timeout of 5 s, because one for the whole request
+//!    would fail every large one.
+//! 4. It records the ids of the executed payloads in the request's `WriteState`.
 //!
-//! Payloads go to the ledger one *window* (a bounded group) at a time, which bounds memory and
-//! keeps their order. The timeout applies to each window, because one for the whole request would
-//! fail every large one.
+//! A request can thus fail when some of its events are stored. There are two ways in which its
+//! retry avoids storing them again:
+//!
+//! - A *named* request has the caller's `Idempotency-Key` and `Valid-Until`. Its request id and its
+//!   keys follow from those, so a retry builds the same payload ids, at any server.
+//! - Any other request has a random request id and random keys. The server keeps its `WriteState`
+//!   (see `retries`) and passes that to `store` again with the retry, which skips what it lists.
+//!
+//! A named request is *expired* once its `Valid-Until` has passed. It can only be the retry of an
+//! earlier attempt, so its payloads are built to learn their ids, and are not submitted.
 
 use crate::{
     backend::{
@@ -48,7 +57,8 @@ const CONCURRENT_LOOKUPS: usize = 4;
 /// The bytes of a hash that make up a request id.
 const REQUEST_ID_BYTES: usize = 12;
 
-/// Returns the ID of the server's chain, which every payload id covers.
+/// Returns the ID of the server's chain, which every payload id also covers. The *chain* is the
+/// ledger's current history, and a restore from a backup starts a new one.
 pub(crate) fn chain_id(ledger: &dyn ReadBackend) -> Result<Hash, ApiError> {
     let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
     chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))
@@ -66,6 +76,7 @@ async fn executed_earlier(
         let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
         for located in try_join_all(lookups).await? {
             match located.found() {
+                // It has executed, even if the admins have hidden it since.
                 Some(lookup) if lookup.execution().is_some() => {}
                 Some(Lookup::Pending) => return Err(not_final()),
                 _ => {
@@ -80,20 +91,25 @@ async fn executed_earlier(
     Ok(ids)
 }
 
-/// How the payloads of a request get their keys.
+/// How the payloads of a request get their keys. The parser of the request chooses the mode.
+///
+/// The admins can hide an entry later, but its id stays readable. Whoever knows its key can then
+/// confirm a guess of its content by computing the id. With `Random` and `Derived`, the keys of the
+/// request's other payloads do not reveal that key.
 #[derive(Clone, Copy)]
 pub(crate) enum Keys {
-    /// A new random key for each payload.
+    /// A new random key for each payload. This is the mode of every request that is not named.
     Random,
-    /// The caller's key, which each payload then reveals.
+    /// The caller's key, which each payload then reveals. This is the default of a named request.
     Shared([u8; 16]),
-    /// Hashes of the caller's key, which is not stored.
+    /// A hash of the caller's key and the payload's bytes. The caller's key itself is not stored. A
+    /// named request selects this by the route `/batch`, or by a special prefix of its key.
     Derived([u8; 16]),
 }
 
 impl Keys {
     /// Returns the key of the payload with this envelope. An envelope names its position, so no two
-    /// are equal. Retries depend on this derivation.
+    /// are equal. The derivation must never change, or a retry would get other ids.
     fn of(self, envelope: &[u8]) -> [u8; 16] {
         match self {
             Self::Random => rand::random(),
@@ -110,11 +126,15 @@ impl Keys {
 /// The events of a request, and how they become payloads.
 pub(crate) struct Entries {
     pub(crate) topic: Topic,
-    /// What the events have in common, and the default subject.
+    /// What the events have in common, such as their sender. Its *subject* (what an event is about)
+    /// is the default for events that name none.
     pub(crate) shared: Metadata,
-    /// If set, each event is withheld, and its entry holds only a digest with this salt.
+    /// Set if the topic stores only digests. Each entry then holds a hash of its event with this
+    /// salt, and not the event.
     pub(crate) salt: Option<Arc<[u8]>>,
     pub(crate) events: Vec<Event>,
+    /// The key and the end of validity, if the caller sent `Valid-Until`. The key is the caller's
+    /// only if `keys` is not `Random`.
     pub(crate) idempotency: Option<Naming>,
     pub(crate) keys: Keys,
     /// Whether the sender wants to know which events of an expired request are absent (not stored).
@@ -124,10 +144,13 @@ pub(crate) struct Entries {
     pub(crate) linger: Duration,
 }
 
-/// Payloads that wait to be submitted together.
+/// Payloads that wait to be submitted together. One value serves all windows of a request, because
+/// `flush` empties it.
 struct Window<'a> {
     api: &'a WriteApi,
+    /// The backend's admission of this request, through which each window is submitted.
     permit: &'a dyn Permit,
+    /// The ids of the payloads that this attempt or an earlier one has stored.
     state: &'a mut WriteState,
     topic: &'a Topic,
     keys: Keys,
@@ -136,12 +159,15 @@ struct Window<'a> {
     valid_until_ms: Option<u64>,
     /// If present, it collects the payloads of an expired request, and none is submitted.
     expired: Option<Vec<Payload>>,
+    /// The bytes of each collected payload, with the slot that says which entry or part it is.
     data: Vec<(Slot, Vec<u8>)>,
+    /// The total size of those bytes.
     bytes: usize,
 }
 
 impl Window<'_> {
-    /// Adds a payload unless it is stored, and submits the window if that filled it.
+    /// Adds a payload unless an earlier attempt has stored it, and submits the window if that
+    /// filled it.
     async fn push(&mut self, slot: Slot, data: Vec<u8>) -> Result<(), ApiError> {
         if self.state.id(slot).is_none() {
             self.bytes += data.len();
@@ -174,16 +200,21 @@ impl Window<'_> {
             expired.extend(payloads);
             ids
         } else if valid_until_ms <= now_ms {
+            // The request has expired, and its sender wants no list of absent events.
             executed_earlier(ledger, &payloads, valid_until_ms).await?
         } else {
             // Payloads must not expire while they linger, so they wait for at most a quarter of
             // their remaining validity.
             let linger = self.linger.min(Duration::from_millis((valid_until_ms - now_ms) / 4));
             let submission = self.permit.submit(payloads, linger);
+            // The state gets the submission before the wait. If the wait fails or is cancelled, a
+            // retry can thus still learn which of these payloads have executed.
             self.state.open(slots, submission.clone());
             submission.executed(TIMEOUT).await?;
 
-            // `unsettled` also records the ids of a settled window in the state.
+            // All payloads have executed, so the backend has *settled* the submission, that is,
+            // reported their ids. `unsettled` is called for its side effect: it moves those ids
+            // into the state, and then returns `None`.
             let is_settled = self.state.unsettled().is_none();
             return if is_settled { Ok(()) } else { Err(not_final()) };
         };
@@ -200,6 +231,7 @@ impl Window<'_> {
         data: Bytes,
         now_ms: u64,
     ) -> Result<Vec<u8>, ApiError> {
+        // The first `flush` submits the earlier events, and the second waits for the parts.
         self.flush().await?;
         for (number, part) in metadata.parts(&data).enumerate() {
             self.push(Slot::Part(position, number), part).await?;
@@ -207,8 +239,10 @@ impl Window<'_> {
         self.flush().await?;
         let part_ids = self.state.parts(position);
 
-        // `expired` has the entries of the `position` earlier events, and now also these parts.
-        // The parts are removed: an entry is stored only after them, so it suffices to check that.
+        // `expired` has the entries of the `position` earlier events, and now also these parts. The
+        // parts are removed, which leaves one payload for each event. They need no check: an entry
+        // is submitted only after its parts have executed, so a stored entry proves that its parts
+        // are stored too.
         if let Some(expired) = &mut self.expired {
             expired.truncate(position);
         }
@@ -240,8 +274,9 @@ fn entry_of_parts(
     let content_type = &metadata.content_type;
     let mut fields = Fields::of_event(topic, content_type, data, recorded_ms, mapping);
 
-    // A custom profile (a description of an event format) has exceeded its budget, which leaves
-    // all fields unknown. They are derived again without the custom profiles.
+    // A *profile* is a set of rules that derive the fields from one event format. One that the
+    // server's owner has configured has exceeded its limit of work on this event, which leaves all
+    // fields unknown. They are derived again without the configured profiles.
     if fields.is_unevaluated {
         let without_profiles = Mapping { profiles: &[], ..mapping };
         fields = Fields::of_event(topic, content_type, data, recorded_ms, without_profiles);
@@ -254,8 +289,9 @@ fn entry_of_parts(
 /// Returns the request id, which each envelope has before its event's position.
 ///
 /// A named request derives it from the caller's key and time, so that a retry builds the same
-/// entries at any server. Any other request, also one with only a `Valid-Until`, uses `random_key`.
-/// Retries depend on this derivation, also across an upgrade.
+/// entries at any server. Any other request, also one with only a `Valid-Until`, uses `random_key`,
+/// which its retry inherits with the `WriteState`. Retries depend on this derivation, also across
+/// an upgrade.
 fn request_id(
     shared: &Metadata,
     topic: &Topic,
@@ -274,8 +310,11 @@ fn request_id(
 
 /// Stores each event as an entry, unless `state` has it already, and records the ids there.
 ///
+/// `state` is empty for a first attempt, and otherwise holds what an earlier one has stored.
+/// `permit` is what the request got when the backend admitted it, and submits each window.
+///
 /// With `lists_absent`, the entries of an expired request are not submitted but returned, and the
-/// caller must check that they executed.
+/// caller must check that they executed. In every other case the result is empty.
 pub(crate) async fn store(
     api: &WriteApi,
     permit: &dyn Permit,
@@ -304,9 +343,11 @@ pub(crate) async fn store(
         bytes: 0,
     };
 
+    // One value is reused for all events, and the loop overwrites what differs between them.
     let mut metadata = shared.clone();
     let mut event_attributes = None;
     for (position, event) in events.into_iter().enumerate() {
+        // An earlier attempt has stored this event.
         if window.state.id(Slot::Entry(position)).is_some() {
             continue;
         }

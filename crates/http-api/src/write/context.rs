@@ -17,9 +17,10 @@ use std::{ops::Deref, sync::Arc};
 /// The router state of the write routes.
 pub(crate) struct WriteRouterState {
     shared: Arc<SharedState>,
-    /// The memory and the decoders of the intake.
+    /// The intake's limits on memory and on concurrent decoding, and its table of retries.
     capacity: Capacity,
-    /// The batches from gateways that wait to be submitted together.
+    /// The batches from gateways (the proxies in front of the nodes) that wait to be submitted
+    /// together.
     gathering: Gathering,
     metrics: Option<Arc<IntakeMetrics>>,
 }

@@ -4,6 +4,15 @@
 //! in groups, called *windows*. A payload either *executes* (is stored) within its validity, or
 //! never does. A background task finds out which, even after the request has timed out, and
 //! *settles* the [`Submission`] with the result. The shipper's retry then stores only the rest.
+//!
+//! The task takes these steps:
+//!
+//! 1. It submits the window, and waits up to 5 s. Usually all payloads execute, and it is done.
+//! 2. Otherwise it gives the request its error. The next two steps run only if a retry needs the
+//!    outcome.
+//! 3. If the wait merely timed out, it submits the payloads again while they are valid, and then
+//!    waits until none can execute any more.
+//! 4. It looks up each payload whose outcome it has not seen.
 
 use crate::{
     backend::{
@@ -24,7 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// time.
 const LOOKUP_ATTEMPTS: usize = 8;
 
-/// The permit that every request gets from a backend without a queue.
+/// The permit that every request gets from a backend without a queue. A *permit* is the object
+/// through which an admitted request submits its windows.
 #[derive(Clone)]
 pub(crate) struct DirectPermit {
     pub(crate) ledger: Arc<dyn ReadBackend>,
@@ -38,6 +48,7 @@ pub(crate) struct DirectPermit {
 
 impl Permit for DirectPermit {
     fn submit(&self, payloads: Vec<Payload>, _linger: Duration) -> Submission {
+        // `_linger` is how long the payloads may wait for others. Without a queue they go at once.
         let submission = Submission::default();
         submission.mark_sent(Instant::now());
         tokio::spawn(self.clone().follow(payloads, submission.clone()));
@@ -78,6 +89,7 @@ impl DirectPermit {
         submission: &Submission,
     ) -> Result<(), ApiError> {
         let Self { ledger, live, charge, .. } = self;
+        // All payloads of a window have the same validity.
         let valid_until_ms = payloads.first().map_or(0, |first| first.valid_until_ms);
 
         // A submission is *orphaned* once its request has ended and no write is kept for a retry.
@@ -85,6 +97,8 @@ impl DirectPermit {
         let is_awaited = || is_pending && !submission.is_orphaned();
 
         while is_awaited() && live.time_ms()? < valid_until_ms {
+            // `resubmit` enters each executed id into `executed`, and succeeds once all are there.
+            // After an error, the next round tries again.
             if resubmit(&*live, &payloads, executed, POLL_INTERVAL).await.is_ok() {
                 return Ok(());
             }
@@ -94,8 +108,10 @@ impl DirectPermit {
         let ids = Payload::ids(&payloads, chain_id(&*ledger)?);
         drop((payloads, charge));
 
-        // Waits until no payload can execute any more. The ledger's time decides that for all
-        // payloads of one validity, so a dummy stands in for them, and their memory is freed.
+        // Waits until no payload can execute any more. The server's clock cannot tell that, because
+        // a round of consensus that began in time may end later. The ledger's own time decides it
+        // for all payloads of one validity, so a dummy stands in for them, and their memory is
+        // freed.
         let expired = Payload { key: [0; 16], valid_until_ms, topic: None, data: vec![0] };
         while is_awaited() && !live.is_too_late(expired.clone()).await? {
             sleep(POLL_INTERVAL).await;

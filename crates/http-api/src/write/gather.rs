@@ -5,8 +5,10 @@
 //!
 //! An idle node starts a decision as soon as it gets its first payloads. A batch that came a
 //! millisecond later would need a decision of its own, so such batches wait here, and reach the
-//! ledger together. The node charges all of them to the caller of the first. Gateways keep such
-//! batches small.
+//! ledger together. A gateway requests that wait, and names its length, in a header of its batch.
+//!
+//! The joined batches are submitted through the backend of the first request, so the node charges
+//! all of them to that request's caller. Gateways keep such batches small.
 
 use crate::{
     backend::traits::{Submitted, WriteBackend},
@@ -22,7 +24,9 @@ use tokio::{sync::oneshot, time::sleep};
 /// The longest wait that a gateway can request.
 const MAX_DELAY: Duration = Duration::from_millis(50);
 
+/// For each payload of a batch, whether the node has accepted it.
 type Results = Vec<Result<Submitted, ApiError>>;
+/// The payloads of one request, and the channel on which it waits for their results.
 type Batch = (Vec<Payload>, oneshot::Sender<Results>);
 
 /// The batches that wait for others.

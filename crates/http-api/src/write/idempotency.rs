@@ -58,9 +58,13 @@ pub(crate) fn parse_idempotency(headers: &HeaderMap, now_ms: u64) -> Result<Nami
     )
 }
 
-/// Parses the two headers of a log shipper's request, and returns the delivery guarantee that its
-/// key gives, if it has one. A key without a time is accepted as at-least-once: webhooks send that,
-/// and would drop their events if it were rejected.
+/// Parses the two headers of a log shipper's request. Returns the pair of key and time if the
+/// request has a time, and the delivery guarantee if it has a key:
+///
+/// - A key with a time gives exactly-once delivery.
+/// - A key without a time is accepted as at-least-once: webhooks send that, and would drop their
+///   events if it were rejected.
+/// - A time without a key only limits the validity. The key of the pair is then random.
 pub(crate) fn intake_idempotency(
     headers: &HeaderMap,
     now_ms: u64,
@@ -79,8 +83,8 @@ pub(crate) fn intake_idempotency(
     Ok((idempotency, Some(delivery)))
 }
 
-/// Returns the values of `Idempotency-Key` as they were sent. Two deliveries of a webhook may
-/// differ in nothing else.
+/// Returns the values of `Idempotency-Key` as they were sent, for the hash by which the server
+/// recognizes a retry. Two deliveries of a webhook may differ in nothing else.
 pub(crate) fn idempotency_keys(headers: &HeaderMap) -> Vec<&[u8]> {
     headers.get_all(KEY).iter().map(|value| value.as_bytes()).collect()
 }
@@ -174,8 +178,8 @@ impl BatchDefaults {
         Ok(Self { topic, key, valid_until_ms: until.transpose()? })
     }
 
-    /// Chooses a key and a validity for a batch that names no key, and returns them. Sent as headers,
-    /// they give the payloads of a retry the same ids.
+    /// Chooses a key and a validity for a batch that names no key, and returns them. If the client
+    /// sends them as the headers of a retry, its payloads get the same ids again.
     pub(crate) fn generate_key(
         &mut self,
         payloads: &[BatchedPayload],
@@ -189,8 +193,12 @@ impl BatchDefaults {
         Some(Naming { key, valid_until_ms })
     }
 
-    /// Fills in the missing values. A payload's key depends on how many equal payloads precede it
-    /// and not on its position, so a retry in another order has the same ids.
+    /// Fills in the missing values.
+    ///
+    /// Equal payloads under the batch's key would have one id, and only one of them would execute.
+    /// So each further one gets a key that is derived from the batch's. That key depends on how
+    /// many equal payloads precede it and not on its position, so a retry in another order has the
+    /// same ids.
     pub(crate) fn apply(
         self,
         payloads: &mut [BatchedPayload],

@@ -3,7 +3,11 @@
 //! They speak plain HTTP, OTLP and Splunk's HTTP Event Collector (HEC). `parse` splits a body into
 //! events, and `write` stores each as an *entry* of the ledger, under the *topic* (label) that the
 //! request names. An event is *final* once the nodes have agreed to store it, which cannot be
-//! undone. A request is *named* if it has an `Idempotency-Key` and a `Valid-Until`.
+//! undone. A request is *named* if it has an `Idempotency-Key` and a `Valid-Until`. Its retry then
+//! stores no copy, at any server.
+//!
+//! Two routes have similar names. `/v1/intake/{topic}/batch` takes one ordinary request, and gives
+//! each event its own key. `/v1/intake:batch` (see `coalesced`) takes several requests at once.
 //!
 //! 200 means that every event of the request is final. A 4xx concerns the request as a whole, never
 //! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
@@ -44,7 +48,8 @@ use write::write_events;
 /// Returns the intake's routes, with the aliases and health probes that shippers expect.
 pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
     // `/batch` differs from the plain path only in its description and in the keys that it derives,
-    // so its OpenAPI operation copies the rest.
+    // so its OpenAPI operation copies the rest. utoipa generates the type `__path_intake` from the
+    // attribute on `intake`.
     let (schemas, mut batch, handler) = routes!(intake_batch);
     for operation in batch.paths.values_mut().filter_map(|path| path.post.as_mut()) {
         let Operation { parameters, request_body, responses, .. } = __path_intake::operation();
@@ -66,6 +71,7 @@ pub(crate) fn router() -> OpenApiRouter<Arc<WriteRouterState>> {
         router = router.route(path, probes.clone()).route(&format!("{path}/"), probes.post(intake));
     }
 
+    // HEC clients spell each of its paths in one of these ways.
     for suffix in ["", "/", "/1.0"] {
         for path in ["", "/event", "/raw"] {
             router = router
@@ -83,7 +89,9 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     write_events(api, shipper, parsed).await
 }
 
-/// Tells a shipper's health check whether a request would be admitted.
+/// Tells a shipper's health check (its *probe*) whether a request would be admitted: the caller may
+/// write to the topic, and the server is ready. `time_ms` is called only because it fails if the
+/// server is not.
 async fn probe(api: WriteApi, request: Request) -> Response {
     let Shipper { protocol, topic, .. } = Shipper::of(&request);
     match permitted_topic(Some(&topic), request.extensions().get()).and(api.live.time_ms()) {
@@ -95,6 +103,7 @@ async fn probe(api: WriteApi, request: Request) -> Response {
 /// Serves HEC's health check, which succeeds while the server can accept writes.
 async fn hec_health(api: WriteApi) -> Response {
     match api.live.time_ms() {
+        // 17 is HEC's status code for this text.
         Ok(_) => Json(serde_json::json!({ "text": "HEC is healthy", "code": 17 })).into_response(),
         // The caller may have no token, so the reason is left out.
         Err(_) => Protocol::HecEvents.failure(ApiError::not_ready("this server is not ready")),

@@ -38,7 +38,9 @@ const REASONS: [&str; 7] = [
 /// it over.
 #[derive(Clone, Copy)]
 pub(crate) enum ForgetReason {
+    /// No retry came in time.
     Expired,
+    /// The memory for such writes was full.
     Evicted,
 }
 
@@ -73,7 +75,7 @@ impl IntakeMetrics {
             &["reason"],
         )?;
 
-        // Prometheus sees no increase in a series that begins with 1.
+        // Prometheus sees no increase in a series that begins with 1, so each is created with 0.
         REASONS.iter().for_each(|reason| refused.with_label_values(&[reason]).inc_by(0));
 
         let retries = IntCounter::new(
@@ -164,6 +166,7 @@ impl IntakeMetrics {
             413 => "too_large",
             415 => "unsupported",
             408 | 429 | 500.. => "unavailable",
+            // The client broke off its upload.
             _ if error.code() == "truncated" => "incomplete",
             _ => "invalid",
         };
@@ -179,7 +182,7 @@ impl IntakeMetrics {
     /// Records the rejection of an intake request, and responds in the shipper's protocol.
     pub fn reject(&self, request: &Request, error: ApiError) -> Response {
         let shipper = Shipper::of(request);
-        // A failed probe loses no event.
+        // A request with a safe method, such as a shipper's health check, loses no event.
         if !request.method().is_safe() {
             self.record_rejection(&shipper, &error);
         }

@@ -3,6 +3,9 @@
 //!
 //! The intake parses a request into events, and `commit` turns these into payloads. `retries`
 //! remembers how far an unacknowledged write has come, so that its retry stores only the rest.
+//!
+//! `submit` serves one payload and `batch` several. `relay` is the binary form of a batch, which a
+//! *gateway* (the proxy in front of the ledger's nodes) sends to a node.
 
 mod absent;
 pub(crate) mod authorization;

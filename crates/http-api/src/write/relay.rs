@@ -3,9 +3,13 @@
 //! A *payload* is the bytes that the ledger stores, with a key and an expiry time. A *gateway* is
 //! the proxy in front of the nodes.
 //!
-//! The body is the canonical encoding of a list of payloads. The gateway learns their outcomes by
-//! following the ledger, so the response is an empty 202, or the first error with [`ACCEPTED`]. A
-//! node offers this form with [`ACCEPT_POST`] in its response to a relayed JSON batch.
+//! The body is the canonical encoding (Borsh) of a list of payloads. The exchange has these steps:
+//!
+//! 1. The gateway relays a batch as JSON, and the node offers this form with [`ACCEPT_POST`] in its
+//!    response.
+//! 2. The gateway sends its later batches in this form, to the same route.
+//! 3. The node responds with an empty 202, or with the first error and [`ACCEPTED`]. It reports no
+//!    outcomes, because the gateway learns those by following the ledger.
 
 use crate::{
     backend::{
@@ -35,7 +39,8 @@ pub const GATHER: HeaderName = HeaderName::from_static("x-creto-gather-ms");
 
 /// Decodes a batch, and checks the number of its payloads and the size and validity of each.
 fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
-    // The count comes first, and bounds the memory that decoding takes.
+    // The count comes first, and bounds the memory that decoding takes. A body that is too short
+    // for a count gets 0, and is rejected.
     let count = body.first_chunk().map_or(0, |count| u32::from_le_bytes(*count) as usize);
     if !(1..=WINDOW_PAYLOADS).contains(&count) {
         return Err(format!("the batch has {count} payloads"));
@@ -76,6 +81,7 @@ pub(crate) async fn submit(
     let gather_ms = head.headers.get(GATHER).and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
     let results = match gather_ms {
         Some(ms) => api.gathering().submit(&api.live, payloads, Duration::from_millis(ms)).await?,
+        // The zero is how long to wait for outcomes.
         None => api.live.submit_all(payloads, Duration::ZERO).await,
     };
 

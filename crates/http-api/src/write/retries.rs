@@ -5,7 +5,17 @@
 //! if they have the same sender and *fingerprint*, a hash of their content.
 //!
 //! A write is *settled* once the outcome of all its submitted payloads is known, and *void* if none
-//! of them was stored. The server *probes* a half-closed connection to see if its client has left.
+//! of them was stored. Its life here has these stages:
+//!
+//! 1. Its request calls `remember` when it fails, or when its client has timed out. In the second
+//!    case the request may still be running.
+//! 2. The write stays while its request runs or it is not settled, and for `RETENTION` after that.
+//! 3. An equal request calls `take`, and continues it. Otherwise the write is forgotten when it is
+//!    void, when its retention ends, or when the table is full.
+//!
+//! A client that half-closes its connection may or may not have left. The server *probes* it by
+//! sending the first byte of the response, which a closed socket answers with a reset. The table
+//! also notes these probes, so that a quick retry can wait for the write of its first attempt.
 //!
 //! Shippers cannot send an idempotency key, and two equal requests may well be two events, such as
 //! heartbeats. So a write is never matched by its content alone. It is remembered only if its
@@ -46,12 +56,15 @@ pub(crate) struct Unacknowledged {
     pub(crate) write: SharedWrite,
     /// The memory of its ids, or an upper bound while its request still runs.
     pub(crate) bytes: usize,
-    /// Stops that request, which goes on after its client has left.
+    /// Stops that request, which goes on after its client has left. It is `None` if the request has
+    /// ended.
     pub(crate) stop: Option<oneshot::Sender<()>>,
 }
 
+/// A write in the table.
 struct Remembered {
     write: Unacknowledged,
+    /// When the write was added to the table.
     since: Instant,
 }
 
@@ -60,6 +73,8 @@ impl Remembered {
     fn is_expired(&self, now: Instant) -> bool {
         // A locked state means that the request is still running.
         let Ok(mut state) = self.write.write.try_lock() else { return false };
+        // `unsettled` returns the submission whose outcome is still open. It needs `mut`, because
+        // it also records an outcome that has arrived since the last call.
         if state.unsettled().is_some() {
             return false;
         }
@@ -78,8 +93,9 @@ impl Remembered {
 /// The writes of one sender.
 #[derive(Default)]
 struct SenderWrites {
-    /// The numbers grow, so the oldest write is first.
+    /// Each write gets the next number of `Memory::last_number`, so the oldest write is first.
     by_number: BTreeMap<u64, Remembered>,
+    /// An index of `by_number`, in which the writes of equal requests are adjacent, oldest first.
     by_fingerprint: BTreeSet<(Hash, u64)>,
     bytes: usize,
 }
@@ -201,8 +217,11 @@ impl Retries {
         }
     }
 
-    /// Removes and returns the oldest write with this fingerprint, other than the caller's `own`,
-    /// which is here if the caller's client has left. Void and expired ones are dropped on the way.
+    /// Removes and returns the oldest write of this sender and fingerprint. Void and expired ones
+    /// are dropped on the way.
+    ///
+    /// `own` is the write of the calling request. It is in the table too if that request's client
+    /// has left, and is skipped, so that a request never takes over itself.
     pub(crate) fn take(
         &self,
         now: Instant,

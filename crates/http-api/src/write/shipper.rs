@@ -35,10 +35,13 @@ pub struct Sender(pub Arc<str>);
 /// The wire protocol of an intake request, which decides the form of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
+    /// Creto's own route, with JSON responses and problem documents.
     Plain,
     OtlpProtobuf,
     OtlpJson,
+    /// HEC with a body of JSON events.
     HecEvents,
+    /// HEC's `/raw` path, with one event in each line.
     HecRaw,
 }
 
@@ -48,7 +51,7 @@ pub fn is_intake_path(path: &str) -> bool {
     path.starts_with("/v1/intake/") || path == COALESCED || path.starts_with(HEC)
 }
 
-/// Returns true for the probes that HEC clients send without a token.
+/// Returns true for the health checks (*probes*) that HEC clients send without a token.
 #[must_use]
 pub fn is_hec_probe(method: &Method, path: &str) -> bool {
     path.strip_prefix(HEC).is_some_and(|rest| {
@@ -63,7 +66,8 @@ pub(crate) struct Shipper {
     pub(crate) sender: Arc<str>,
     /// The topic as the request names it, not validated yet.
     pub(crate) topic: String,
-    /// Whether the route is the one that gives each event its own key.
+    /// Whether the path is `/v1/intake/{topic}/batch`, on which each event gets its own key derived
+    /// from the request's `Idempotency-Key`. That route is unrelated to `COALESCED`.
     pub(crate) is_batch: bool,
 }
 
@@ -91,6 +95,7 @@ impl Shipper {
 
         let path = request.uri().path();
         let Some(path) = path.strip_prefix("/v1/intake/") else {
+            // The path names no topic, so it is `COALESCED` or one of HEC's.
             let protocol = match path {
                 COALESCED => Protocol::Plain,
                 _ if path.contains("/raw") => Protocol::HecRaw,

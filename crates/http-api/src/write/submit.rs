@@ -2,9 +2,20 @@
 //! logic.
 //!
 //! A *payload* is the bytes that a client submits, with an optional label, its *topic*. The nodes
-//! *order* it by a *decision*, which is stored as a numbered *record*. It then *executes* (joins
-//! the ledger), unless it is a duplicate, expired, too early, or crowded out for now. An outcome is
-//! *final* if it cannot change. A [`Place`] is the position and the outcome of an ordered payload.
+//! *order* it by a *decision*, which is stored as a numbered *record*. Each submission is a *copy*
+//! of the payload, and an ordered copy has one of these outcomes:
+//!
+//! - `Executed`: it has joined the ledger (200).
+//! - `Duplicate`: an earlier copy has executed (200).
+//! - `Expired`: it was ordered after its `Valid-Until` (410, unless another copy has executed).
+//! - `Early`: it was ordered before its validity began, 60 s before its `Valid-Until` (503, unless
+//!   another copy has executed).
+//! - `Crowded`: the node that accepted it has used up its share of the ids that the ledger
+//!   remembers to detect duplicates. It may be ordered again (202).
+//!
+//! A payload that is not ordered yet is *pending* (202). An outcome is *final* if it cannot change.
+//! A [`Place`] is the position and the outcome of an ordered payload. To *settle* a payload is to
+//! submit it and turn its state at the end of the client's wait into a result.
 //!
 //! A payload's id covers its `Idempotency-Key` and `Valid-Until` (together a [`Naming`]), and an id
 //! executes at most once. A retry therefore gets the outcome of the first attempt, even after its
@@ -73,6 +84,7 @@ impl WriteApi {
         drop(charge);
 
         // The time is read again, because the body may have taken seconds.
+        // `form` has the topic, key and validity of a binary body. A JSON body holds its own.
         let (now_ms, topic, idempotency, data) = match form {
             Some((topic, idempotency)) => {
                 permissions.check(topic.as_ref(), &data)?;
@@ -95,7 +107,8 @@ impl WriteApi {
 
         // A sender without a key may read only the status, and would mistake a 202 for success.
         // Only three kinds of sender expect a 202: one that chose a key and so can retry, one that
-        // asked not to wait, and a gateway, which learns outcomes by following the ledger.
+        // asked not to wait, and a gateway (the proxy in front of the nodes, which *relays* its
+        // clients' writes), because it learns outcomes by following the ledger.
         let reads_outcome = has_key || wait.is_zero() || permissions.is_relay();
         let (code, status) =
             if reads_outcome { settled? } else { require_final(settled, idempotency)? };
@@ -105,6 +118,9 @@ impl WriteApi {
 
     /// Submits the payloads of a batch that came at `now_ms` together, and returns their results in
     /// order. `is_new` says that the server has chosen their keys, so that none of them is a retry.
+    ///
+    /// It takes three steps: it classifies each payload as rejected, in time or expired, it submits
+    /// those in time while it looks up the expired ones, and it merges the results.
     pub(crate) async fn settle_all(
         &self,
         caller: Caller,
@@ -119,6 +135,7 @@ impl WriteApi {
         let overhead = self.live.overhead();
         let mut in_time = Vec::with_capacity(batch.len());
         let mut late = Vec::new();
+        // An error means that the backend accepts no new payloads from this caller now.
         let admission = self.live.admit_payloads();
 
         // A payload that is still valid goes into `in_time`, and its class is `Some` of its key and
@@ -254,6 +271,7 @@ impl WriteApi {
         let older_id = self.live.older_id(&payload).await?;
         let id = older_id.unwrap_or_else(|| payload.id(chain_id));
 
+        // The error for a payload that certainly came too late. Two cases below return it.
         let late = late(&id, idempotency, now_ms, status.sequence);
         let with_key =
             |status: PayloadStatus| status.named(idempotency.key, idempotency.valid_until_ms);
@@ -273,6 +291,7 @@ impl WriteApi {
             Some(Lookup::Pending) => {
                 return Ok((StatusCode::ACCEPTED, with_key(PayloadStatus::pending(&id))));
             }
+            // Both mean that it was ordered. `Void` lacks its bytes, which are not needed here.
             Some(Lookup::Final { place: position, .. } | Lookup::Void(position)) => Some(position),
             None => None,
         };
@@ -288,9 +307,14 @@ impl WriteApi {
         }
     }
 
-    /// Returns the error for an expired payload that is not here. It came too late, unless it
-    /// executed in a record that was deleted. A node that joined the ledger after a restore has no
-    /// records from `before_restore` either.
+    /// Returns the error for an expired payload that is in none of this server's records. That is
+    /// `late`, unless the payload may have executed in a record that the server lacks.
+    ///
+    /// A server lacks the records that it has *pruned* (deleted for their age). `before_restore`
+    /// says that the payload was valid only before a restore from a backup. A node that joined
+    /// after that restore never had the records of that time, although it has pruned nothing.
+    ///
+    /// The outer `Err` means that the check itself has failed.
     async fn late_and_unknown(
         &self,
         id: &Hash,
@@ -311,7 +335,8 @@ impl WriteApi {
             since => since?,
         };
 
-        // More records may have been deleted meanwhile.
+        // More records may have been deleted meanwhile, so `first` is read again. If it is older
+        // than `since`, the server has every record in which the payload could have executed.
         let first = self.ledger.first()?;
         let has_whole_validity = since > first;
         Ok(if has_whole_validity { late } else { maybe_pruned(id, idempotency, first) })

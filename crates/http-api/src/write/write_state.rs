@@ -4,6 +4,14 @@
 //! Each event is stored as an *entry*, and a large one also as *parts* before it. Each of these is
 //! one *payload* of the ledger. Payloads are submitted in groups, called *windows*, one at a time.
 //! A window is *open* until the backend *settles* it by reporting which payloads were stored.
+//!
+//! The state changes in this cycle:
+//!
+//! 1. `open` notes a window that was just submitted.
+//! 2. The backend settles the window's `Submission`, which may be after the request has ended.
+//! 3. The next call of `unsettled` moves the ids of the stored payloads into the state, and closes
+//!    the window. That call may come from the request, from its retry, or from the table of
+//!    retries.
 
 use crate::backend::submission::Submission;
 use cretoai_types::Hash;
@@ -25,8 +33,9 @@ pub(crate) enum Slot {
 /// The payloads of a write that are stored, and the window whose outcome is open.
 #[derive(Debug)]
 pub(crate) struct WriteState {
-    /// The source of the request id in the entries of a request without an idempotency key. A retry
-    /// keeps it, so that the entries of both attempts form one request.
+    /// The random seed of the request id, which each entry of the request carries. It is used only
+    /// if the request has no idempotency key. A retry keeps it, so that the entries of both
+    /// attempts form one request.
     pub(crate) key: [u8; 16],
     /// Whether the metrics have counted the events.
     pub(crate) is_counted: bool,
@@ -34,6 +43,7 @@ pub(crate) struct WriteState {
     entries: Vec<Option<Hash>>,
     /// The id of each stored part, by the position of its event and its number.
     parts: BTreeMap<(usize, usize), Hash>,
+    /// The open window: its payloads, and the handle on which the backend reports their outcome.
     open: Option<(Vec<Slot>, Submission)>,
     /// When the last window was settled.
     settled_at: Option<Instant>,
@@ -71,7 +81,8 @@ impl WriteState {
         self.parts.range((position, 0)..(position + 1, 0)).map(|(_, id)| *id).collect()
     }
 
-    /// Records which of these payloads are stored.
+    /// Records which of these payloads are stored. `ids` has one item for each slot, which is
+    /// `None` for a payload that is not stored.
     pub(crate) fn record(&mut self, slots: &[Slot], ids: impl Iterator<Item = Option<Hash>>) {
         for (slot, id) in slots.iter().zip(ids).filter_map(|(slot, id)| Some((*slot, id?))) {
             match slot {
@@ -95,6 +106,7 @@ impl WriteState {
     pub(crate) fn unsettled(&mut self) -> Option<Submission> {
         let (slots, submission) = self.open.take()?;
         let Some(settlement) = submission.settlement() else {
+            // The window is still open, so it is put back.
             return Some(self.open.insert((slots, submission)).1.clone());
         };
 

@@ -10,6 +10,15 @@
 //! nothing, because a shipper's timer may have fired while its last request lingered. A request
 //! that does not linger costs a decision, so a connection that only seemed to have a backlog needs
 //! a longer series of prompt requests the next time.
+//!
+//! Each request changes the state by its gap to the last response:
+//!
+//! - Up to 25 ms, the series grows by one round. From `required` rounds on, nothing lingers.
+//! - Up to 250 ms, the series loses 16 rounds, so only a long one survives.
+//! - After a longer gap, the series starts again at 0.
+//!
+//! `required` starts at 2. It doubles, up to 16, if a series breaks off within 4 rounds after
+//! reaching it, and returns to 2 if one lasts longer.
 
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -56,6 +65,7 @@ impl Cadence {
         let confirmed = self.required + CONFIRMING_ROUNDS;
 
         if gap <= PROMPT {
+            // Only the first request after a response adds 1, and clears the flag for the others.
             let round = u32::from(std::mem::take(&mut self.is_new_round));
             self.rounds = (self.rounds + round).min(MAX_SERIES);
             // The backlog is real, so earlier false alarms no longer count against the connection.

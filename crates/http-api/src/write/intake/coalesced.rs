@@ -6,7 +6,8 @@
 //! they are stored for good.
 //!
 //! Invariant: each has the same effect and result as a request of its own. So its sender may retry
-//! it alone or in another batch, and adds no copy.
+//! it alone or in another batch, and adds no copy. To ensure that, the handler builds a real HTTP
+//! request for each, and passes them concurrently to the code of `POST /v1/intake/{topic}`.
 
 use super::ingest;
 use crate::{
@@ -138,6 +139,7 @@ async fn ingest_one(api: &WriteApi, request: Request) -> IntakeAnswer {
     let shipper = Shipper::of(&request);
     let stored = async {
         let body = ingest(api, &shipper, request).await?.into_body();
+        // The server has built this body itself, so it needs no limit.
         let body = to_bytes(body, usize::MAX)
             .await
             .map_err(|error| ApiError::internal(error.to_string()))?;
@@ -150,6 +152,7 @@ async fn ingest_one(api: &WriteApi, request: Request) -> IntakeAnswer {
         }
         Err(error) => {
             super::count_rejection(api, &shipper, &error);
+            // A temporary failure becomes 503, as it does for a request of its own.
             let problem = Problem::from(&error.retryable());
             IntakeAnswer { status: problem.status, result: None, problem: Some(problem) }
         }
@@ -180,6 +183,7 @@ async fn intake_requests(
     let Query(TopicQuery { topic }) = query.map_err(bad_query)?;
     let (parts, body) = request.into_parts();
     let permitted = permitted_topic(Some(&topic), parts.extensions.get::<TopicGrant>())?;
+    // Some topics are written only by the server or by the admins.
     check_reserved(parts.extensions.get(), permitted.as_ref())?;
     // A server that is not ready says so before it reads the body.
     api.live.time_ms()?;

@@ -1,16 +1,17 @@
 //! Recognizes a sender that is behind by the time of its events, so that its request does not
 //! linger.
 //!
-//! A small request of a log shipper normally *lingers*: it waits for up to one period, so that it
-//! shares a round of consensus with others.
+//! A small request of a log shipper normally *lingers*: it waits for up to one *period*, a time
+//! that is configured for its topic (the events' label), so that it shares a round of consensus
+//! with others.
 //!
-//! A sender that waits for each response gets one request through in each period. For example,
-//! MinIO with ten events a second would fall behind by nine more every second, and lose them when
-//! it stops. A proxy hides that from the timing of the connection, but the events show it on any
-//! path.
+//! A sender that waits for each response gets one request through in each period. For example, with
+//! a period of one second, MinIO with ten events a second would fall behind by nine more every
+//! second, and lose them when it stops. `cadence` detects such a backlog from the timing of a
+//! connection, but a proxy hides that timing. The events' own times show it on any path.
 //!
-//! An event that is far ahead says nothing about its sender's backlog, so it does not linger
-//! either. A wrong clock or time zone thus costs traffic, and never an event.
+//! An event whose time is far in the future says nothing about its sender's backlog, so its request
+//! does not linger either. A wrong clock or time zone thus costs traffic, and never an event.
 
 use cretoai_entry::{EntryView, Metadata};
 use cretoai_intake::{Event, Rules};
@@ -22,9 +23,9 @@ const MAX_DISTANCE_MS: u64 = 2_000;
 
 /// Returns true if a request's sender may be behind, because its newest event is far from `now_ms`.
 ///
-/// Without any time in its events, it is not. An assumed zone may be hours off, so such a time
-/// tells nothing. `shared` is the metadata that all the events have, and `rules` say where their
-/// times are.
+/// Returns false if no event states a time. A time without a zone does not count, because an
+/// assumed zone may be hours off. `shared` is the metadata that all the events have, and `rules`
+/// say where their times are.
 pub(super) fn may_be_behind(
     topic: &str,
     shared: &Metadata,
@@ -32,6 +33,8 @@ pub(super) fn may_be_behind(
     rules: &Rules,
     now_ms: u64,
 ) -> bool {
+    // The code that finds an event's time works on stored events (*entries*), so this stands in for
+    // the entry that each event will become.
     let entry = EntryView {
         topic: topic.to_owned(),
         time_ms: now_ms,

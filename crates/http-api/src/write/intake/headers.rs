@@ -13,7 +13,8 @@ use cretoai_intake::{Encoding, Format};
 use percent_encoding::percent_decode;
 use std::collections::BTreeMap;
 
-/// These bounds keep the metadata of the largest event within the ledger's size limit for one
+/// The limits of a CloudEvent's attributes and of its content type, which are stored with the event
+/// as metadata. They keep the metadata of the largest event within the ledger's size limit for one
 /// payload, its unit of storage.
 const MAX_ATTRIBUTE_BYTES: usize = 8 << 10;
 const MAX_CONTENT_TYPE_BYTES: usize = 256;
@@ -43,6 +44,8 @@ pub(super) fn format(
     headers: &HeaderMap,
     protocol: Protocol,
 ) -> Result<(Format, BTreeMap<String, String>), ApiError> {
+    // `is_otlp` is needed only to tell OTLP's JSON from other JSON. The content type alone
+    // identifies its Protobuf.
     let is_otlp = match protocol {
         // HEC clients send any content type.
         Protocol::HecEvents => return Ok((Format::Json, BTreeMap::new())),

@@ -6,6 +6,14 @@
 //! A small request may *linger*, that is, wait to share a round of consensus with others. HEC is
 //! Splunk's HTTP Event Collector.
 //!
+//! A topic may have a *rule* in the server's configuration. It says where an event has its subject
+//! and where a JSON document has its array of events. If it has a *salt*, the topic stores only
+//! salted digests of its events.
+//!
+//! A request is *exactly-once* if it has both `Idempotency-Key` and `Valid-Until`, because its
+//! retry then builds payloads with the same ids. The retry of any other request is recognized by
+//! its *fingerprint*, a hash of the request.
+//!
 //! Nothing is submitted here, so an error means that no event of this attempt was stored.
 
 use super::{cadence::Cadence, headers, unsplit};
@@ -49,11 +57,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 use utoipa::IntoParams;
 
-/// How long a request waits for a free decoder before it gets a 503.
+/// How long a request waits for a free *decoder* before it gets a 503. A decoder is one of the few
+/// slots in which large bodies are decompressed and split.
 const DECODER_WAIT: Duration = Duration::from_secs(3);
 /// An uncompressed body up to this size is split in less time than another thread takes to wake.
 const INLINE_BYTES: usize = 4 << 10;
-/// The most bytes that the parameters of HEC add to a request, by being repeated in each entry.
+/// The most bytes that the query parameters of HEC, such as `host`, add to a request by being
+/// repeated in each entry.
 const MAX_REPEATED_BYTES: usize = 64 << 20;
 
 /// Other parameters are ignored: kube-apiserver adds `timeout`.
@@ -109,6 +119,8 @@ pub(super) async fn parse(
     let head = Head::read(api, shipper, parts)?;
     let caller = caller_of(parts.extensions.get::<Caller>().copied().map(Extension));
     let rules = api.live.intake_rules().unwrap_or_default();
+    // A topic without a rule gets the default one. If the rule names no array of events, a
+    // *profile* (a description of an event format) of that topic may supply it.
     let rule = rules.splitting(&head.topic);
     let salt = rule.salt.clone();
     let rule_hash = Hash::of_bytes(&encode(&(&rule.subject, &rule.events, salt.as_deref())));
@@ -136,6 +148,7 @@ pub(super) async fn parse(
     }
 
     if head.overrides_subject {
+        // An event without a subject gets that of the request when it is stored.
         events.iter_mut().for_each(|event| event.subject = None);
     }
 
@@ -151,6 +164,7 @@ pub(super) async fn parse(
     let keys = head.keys(shipper);
     let Head { topic, subject, attributes, idempotency, delivery, lists_ids, lists_absent, .. } =
         head;
+    // `id` stays empty here, because each entry gets its own when it is built.
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
     Ok(ParsedRequest {
         entries: Entries { topic, shared, salt, events, idempotency, keys, lists_absent, linger },
@@ -182,6 +196,7 @@ struct Head {
     idempotency: Option<Naming>,
     delivery: Option<Delivery>,
     lists_ids: bool,
+    /// Whether the error for an expired request lists the events that were not stored.
     lists_absent: bool,
 }
 
@@ -284,6 +299,7 @@ impl Head {
                 split(&format, body, charset, &rule)?
             };
 
+            // `unsplit` is an array inside the first event that may be a batch, but was not split.
             let list = events.unsplit.take();
             let warning = list.and_then(|list| unsplit::warning(&list, topic.as_str(), &rules));
             Ok(Decoded { events, hash, warning })
@@ -312,7 +328,8 @@ impl Head {
         Ok(())
     }
 
-    /// Chooses how the payloads get their keys. Only an exactly-once request uses the caller's key.
+    /// Chooses how the payloads get their *keys*, the 16 bytes in each that are hashed into its id.
+    /// Only an exactly-once request uses the caller's key.
     fn keys(&self, shipper: &Shipper) -> Keys {
         let is_exactly_once = self.delivery == Some(Delivery::ExactlyOnce);
         let key = match self.idempotency {
@@ -321,7 +338,8 @@ impl Head {
         };
 
         // A sender asks for a separate key for each payload by the route `/batch`, or by the prefix
-        // of its key, which has that effect on every route.
+        // of its key, which has that effect on every route. Reading one payload then does not
+        // reveal the key of the others.
         let wants_separate_keys = shipper.is_batch || key.starts_with(&BATCH_KEY_PREFIX);
         if wants_separate_keys { Keys::Derived(key) } else { Keys::Shared(key) }
     }
@@ -382,8 +400,9 @@ struct Decoded {
 }
 
 impl Capacity {
-    /// Decompresses and splits a body, and charges its events instead of `received`. A large body
-    /// waits for a decoder, and runs on a blocking thread.
+    /// Decompresses and splits a body. It releases `received`, the memory charge of the raw body,
+    /// and returns a charge for the events instead. A large body waits for a decoder, and runs on a
+    /// blocking thread.
     async fn decode(
         &self,
         caller: Caller,
@@ -395,6 +414,7 @@ impl Capacity {
             (decode(), None)
         } else {
             let permit = timeout(DECODER_WAIT, Arc::clone(&self.decoders).acquire_owned()).await;
+            // The first error is the timeout, and the second a closed semaphore.
             let permit = permit.map_err(|_| out_of_memory())?.map_err(|_| out_of_memory())?;
             // The permit stays with the work, even if the client disconnects.
             let decoded = tokio::task::spawn_blocking(move || (decode(), Some(permit))).await;

@@ -11,6 +11,10 @@ use cretoai_intake::{Rules, UnsplitList, members_beside};
 use cretoai_search::{Fields, Mapping};
 
 /// Returns the warning for a list whose elements seem to be events, by [`Fields::is_batch_of`].
+///
+/// `list` is an array of objects that the parser found in the request's first event: `document` is
+/// that event, and `first` the array's first element. The elements seem to be events if `first`
+/// names a time or an actor, while `document` names no actor and has no known event format.
 pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<String> {
     let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
     let fields = |event| Fields::of_event(topic, "application/json", event, unix_ms(), mapping);
@@ -18,9 +22,13 @@ pub(super) fn warning(list: &UnsplitList, topic: &str, rules: &Rules) -> Option<
         return None;
     }
 
+    // `pointer` is the JSON Pointer of the array. It is `None` if the array is a whole line of
+    // text.
     let fix = match &list.pointer {
         None => "send the array with Content-Type: application/json".to_owned(),
         Some(pointer) => {
+            // Splitting stores only the array's elements, so the warning names the document's other
+            // members, if there are any.
             let loss = match members_beside(&list.document, pointer).join(", ") {
                 names if names.is_empty() => names,
                 names => format!(", which discards the members {:?}", abridged(&names)),

@@ -1,13 +1,20 @@
 //! Writes the parsed events of a log shipper's request to the ledger, and builds its response.
 //!
-//! A request takes over the progress of an earlier attempt, waits for the backend to admit it, and
-//! stores what is missing. If it fails or its client times out, it leaves its own progress (its
-//! *write*) for a retry, which is recognized by its *fingerprint*, a hash of the request. A request
-//! with an idempotency key and an expiry time needs none of that: its retry submits the same ids.
+//! The progress of a request, that is, which of its events are stored, is its *write*. A retry is
+//! recognized by its *fingerprint*, a hash of the request. A request takes these steps:
+//!
+//! 1. It takes over the write of an earlier attempt, if the server's table of retries has one.
+//! 2. It waits for the backend to admit it. The first two steps share a deadline of 5 s.
+//! 3. It stores the events that are still missing.
+//! 4. If it fails or its client times out, it leaves its own write in the table.
+//!
+//! A request with an idempotency key and an expiry time skips the first and the last step, because
+//! its retry submits the same ids. It is *expired* once that time has passed.
 //!
 //! When a client half-closes its connection, the server *probes* it to learn whether it has *left*,
-//! that is, can no longer get a response. Only a client that has left after a real wait has timed
-//! out, and is expected to retry.
+//! that is, can no longer get a response. The probe is the first byte of the response, which a
+//! closed socket answers with a reset. `Departure` reports the start of the probe and its result.
+//! Only a client that has left after a real wait has timed out, and is expected to retry.
 //!
 //! An *entry* is an event as it is stored, and it is *final* once it is stored for good. A small
 //! request may *linger*, that is, wait to share a *decision* (a round of consensus) with others.
@@ -79,6 +86,7 @@ pub(super) async fn write_events(
         opaque,
         unsplit_warning,
         footprint,
+        // The binding keeps the events' memory charged to the caller until this function returns.
         charge: _charge,
         ..
     } = request;
@@ -87,7 +95,9 @@ pub(super) async fn write_events(
         entries.linger = Duration::ZERO;
     }
 
-    // A sender requests the server's properties with `listAbsent` and no events, and without `ids`.
+    // A token that may only submit cannot read the server's status. Its sender requests the
+    // server's properties with `listAbsent` and no events, and without `ids`, and gets them as
+    // headers.
     let describes_server = entries.lists_absent && entries.events.is_empty() && !lists_ids;
     let described_topic = describes_server.then(|| entries.topic.clone());
 
@@ -143,7 +153,8 @@ fn may_linger(api: &WriteApi, request: &ParsedRequest) -> Result<bool, ApiError>
     Ok(!may_be_behind(topic.as_str(), shared, events, &request.rules, now_ms))
 }
 
-/// Names the chain and the server's features, and says whether `topic` may have hidden entries.
+/// Names the chain and the server's features, and says whether `topic` may have entries that the
+/// admins have hidden from reads.
 async fn add_server_headers(
     api: &WriteApi,
     topic: &Topic,
@@ -169,7 +180,8 @@ fn chain_ids(api: &WriteApi) -> Result<HeaderValue, ApiError> {
     ids.try_into().map_err(|_| ApiError::internal("a chain id is no header value"))
 }
 
-/// The write of one request, without its entries.
+/// The description of one request, without its entries. Its progress is a `WriteState`, and a
+/// `SharedWrite` is that state behind a lock, which the table of retries can hold too.
 struct Write<'a> {
     api: &'a WriteApi,
     shipper: &'a Shipper,
@@ -223,6 +235,9 @@ impl RememberOnDrop<'_> {
 
     /// Offers the write to a retry as soon as the client has timed out, and resolves when one takes
     /// it. Until then the request goes on, because some clients never retry.
+    ///
+    /// It runs beside the work of the request, which is cancelled when this resolves. In every
+    /// other case it stays pending for ever.
     async fn superseded(&mut self, departure: &Departure) {
         departure.probed().await;
         if Instant::now() < self.earliest_timeout {
@@ -268,6 +283,9 @@ impl Drop for RememberOnDrop<'_> {
 
 impl Write<'_> {
     /// Stores the entries, and returns the response that `respond` makes of their ids.
+    ///
+    /// `guard` leaves the write for a retry on every path out of this function, unless it is
+    /// disarmed.
     async fn run<R>(
         &self,
         entries: Entries,
@@ -285,6 +303,7 @@ impl Write<'_> {
 
         let ids = tokio::select! {
             biased;
+            // A retry has taken the write over. This client has left, so nobody reads the error.
             () = guard.superseded(&departure) => return Err(not_final()),
             ids = self.store(&state, entries, &departure) => ids,
         };
@@ -338,6 +357,7 @@ impl Write<'_> {
 
         // With `listAbsent`, the entries of an expired request come back unsubmitted.
         // `check_expired` fails with the list of those that no earlier attempt has stored.
+        // This `store` is the function of `commit`, which builds and submits the payloads.
         let expired = store(api, &*permit, state, entries).await?;
         if !expired.is_empty() {
             api.check_expired(expired).await?;
@@ -409,7 +429,8 @@ impl Write<'_> {
         Ok(())
     }
 
-    /// Waits until the backend admits this many of the request's events.
+    /// Waits until the backend admits this many of the request's events, and returns the *permit*
+    /// through which the request submits them.
     async fn admit(
         &self,
         entries: usize,
@@ -417,6 +438,7 @@ impl Write<'_> {
         deadline: Instant,
     ) -> Result<Box<dyn Permit>, ApiError> {
         let Self { api, fingerprint, footprint, is_remembered, .. } = *self;
+        // The estimate is the average size of an event, with its envelope, for each missing entry.
         let bytes = (footprint.div_ceil(self.events.max(1)) + ENVELOPE_BYTES) * entries;
         let demand = Demand {
             sender: Arc::clone(&self.shipper.sender),
@@ -430,8 +452,9 @@ impl Write<'_> {
             timeout: deadline.saturating_duration_since(Instant::now()),
         };
 
-        // A backend with a queue returns a permit, and bounds the memory of its windows itself. A
-        // request that submits nothing needs no place in that queue.
+        // A backend with a queue (a gateway, the proxy in front of the nodes) returns a permit, and
+        // bounds the memory of its windows itself. A request that submits nothing needs no place in
+        // that queue.
         if entries > 0
             && let Some(permit) = api.live.admit_request(demand).await?
         {

@@ -73,6 +73,8 @@ impl Head {
         let (parts, body) = request.into_parts();
 
         let headers = &parts.headers;
+        // Nearly all queries take the fast path. `query` is declared outside the `match`, because
+        // `wait` and `topic` borrow from it.
         let parsed = plain_query(&parts.uri);
         let query: SubmitQuery;
         let (wait, topic) = match parsed {
@@ -84,6 +86,7 @@ impl Head {
             }
         };
 
+        // This also fails if the server is not ready, before any of the body is read.
         let now_ms = api.live.time_ms()?;
         let is_json = has_type_of(headers, &JSON);
         check_content_type(headers, if is_json { &JSON } else { &PAYLOAD })?;
