@@ -96,6 +96,8 @@ impl Access {
             config.auth_info.impersonate_groups = Some(self.as_group.clone());
         }
 
+        // This overrides the proxy that kube has chosen, because kube applies NO_PROXY in another
+        // way than kubectl.
         let proxy = proxy::select(&config.cluster_url, self.proxy_url(), proxy::variable);
         // The URL may hold a password, so the message does not repeat it.
         let invalid =
@@ -153,15 +155,17 @@ impl Scope {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Returns the spec of the CretoCluster `name` as it is in effect, with its defaults.
+    /// Returns the spec of the CretoCluster `name` as it is in effect, with its defaults. In that
+    /// form `None` means off, while in a resource it means the default, so never store the result.
     pub async fn effective_spec(&self, name: &str) -> Result<CretoClusterSpec, Error> {
         Ok(resolve(&self.cluster(name).await?).effective)
     }
 
     /// Reads the CretoCluster `name`, or fails with the names of those that exist.
     ///
-    /// Its spec is replaced by the portable one, which also states the settings that only the
-    /// status records, and so means the same in another resource.
+    /// Its spec is replaced by the portable one. The operator keeps some settings in force that the
+    /// spec leaves out, and records them only in the status. The portable spec states those too, so
+    /// it means the same when it is copied into another resource.
     pub async fn cluster(&self, name: &str) -> Result<CretoCluster, Error> {
         let api = self.api::<CretoCluster>();
         let what = format!("reading CretoCluster {name}");

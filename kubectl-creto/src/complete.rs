@@ -2,6 +2,10 @@
 //!
 //! kubectl runs `kubectl_complete-creto`, which runs `kubectl creto __complete WORD...`. The output
 //! follows the protocol of the Cobra library: a line per candidate, then one with a directive.
+//!
+//! A verb is a subcommand, such as `status`. `typed` walks clap's definition of the command line to
+//! find out what the last word can be. Verbs, flags and fixed values come from that definition, and
+//! `names` looks up the rest in the kubeconfig or at the API server.
 
 use crate::{
     access::{Access, Scope},
@@ -33,7 +37,9 @@ enum Completion {
 /// The words that were typed so far.
 #[derive(Debug, Default)]
 struct CommandLine {
+    /// The values of the options, by clap's id. They select the API server for a lookup.
     options: BTreeMap<String, String>,
+    /// What the last word can be. It is `None` if there is no word at all.
     completion: Option<Completion>,
 }
 

@@ -40,7 +40,8 @@ pub struct Connect {
     pub command: Vec<OsString>,
 }
 
-/// Waits for the Secret of a declared client, and for a ready gateway.
+/// Waits for the Secret of a client in `spec.api.clients`, and for a ready gateway. The operator
+/// creates that Secret, with the keys `token`, `url` and `ca.crt`.
 pub async fn client_secret(scope: &Scope, args: &Connect) -> Result<Secret, Error> {
     let declared = scope.effective_spec(&args.name).await?.api.and_then(|api| api.clients);
     let names: Vec<String> = declared.into_iter().flatten().map(|client| client.name).collect();
@@ -100,7 +101,8 @@ pub async fn forward_to(
     let mut forwarder = limited("forwarding a port", api.portforward(pod, &[port])).await?;
     let closed = || Error::Connect(format!("port {port} of pod {pod} was not forwarded"));
     let mut remote = forwarder.take_stream(port).ok_or_else(closed)?;
-    // Either side may reset the connection, and the client reports what matters.
+    // The error is dropped: either side may reset the connection, and the program at the local end
+    // reports a failed request itself.
     drop(tokio::io::copy_bidirectional(&mut local, &mut remote).await);
     forwarder.abort();
     Ok(())
@@ -149,6 +151,7 @@ pub async fn connect(scope: &Scope, args: &Connect) -> Result<(), Error> {
 
     // Ctrl-C ends the command. Listening for it keeps this process alive to remove the files.
     tokio::spawn(tokio::signal::ctrl_c());
+    // An inherited CRETO_TOKEN is removed, so that the command uses this client's token file.
     let status = Command::new(program)
         .args(arguments)
         .env_remove("CRETO_TOKEN")

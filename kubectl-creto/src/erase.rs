@@ -1,9 +1,13 @@
 //! `kubectl creto erase` and `resubmit`: runs these shared commands against a CretoCluster.
 //!
-//! `erase` hides entries from reads by an order that the admin key signs. `resubmit` writes the
-//! tail, the events after the old chain's last checkpoint, into a restored ledger. Both live in
-//! other crates. This module is their `Deployment`: it reaches the pods by port forwarding, and
-//! reads the keys from the Secrets.
+//! `erase` hides entries from reads by an order, a request that the ledger's admin key signs and
+//! that is itself written into the ledger. `resubmit` writes the tail, the events after the old
+//! chain's last checkpoint, into a restored ledger. A restore starts a new chain of records at such
+//! a checkpoint, a signed state of the old chain.
+//!
+//! Both commands live in other crates. This module implements their trait `Deployment`, which is
+//! unrelated to the Kubernetes kind: it reaches the pods by port forwarding, and reads the keys
+//! from the Secrets.
 
 use crate::{
     access::{Scope, limited},
@@ -168,7 +172,7 @@ impl Cluster<'_> {
         Ok(value.with_context(|| format!("Secret {name} has no key {key}"))?.0)
     }
 
-    /// Derives a signing key from the seed in the Secret `name`.
+    /// Derives a signing key from the seed, its 32 secret bytes, in the Secret `name`.
     async fn key(&self, name: &str) -> Result<SecretKey> {
         let seed = self.secret(name, "seed").await?;
         let seed = seed
@@ -179,6 +183,8 @@ impl Cluster<'_> {
 }
 
 impl Deployment for Cluster<'_> {
+    /// Finds the processes that have to learn of an order. The pods are found by their labels, so
+    /// the names of the validators in the argument are not needed.
     async fn components(&self, _: &[&str]) -> Result<Components> {
         let cluster = self.scope.cluster(self.name).await?;
         let last_backup = cluster.status.and_then(|status| status.last_backup);
@@ -188,6 +194,7 @@ impl Deployment for Cluster<'_> {
             readers: Some(self.pods("component=history", METRICS_PORT).await?),
             archivers: self.pods("component=archiver", METRICS_PORT).await?,
             has_bucket: Some(cluster.spec.backup.is_some()),
+            // This is the last record of the newest verified backup, or 0 if there is none.
             backed_up: last_backup.map_or(Ok(0), |backup| backup.sequence.try_into())?,
             backup_advice: format!(
                 "run `kubectl creto backup {} --wait{}`",
@@ -197,6 +204,8 @@ impl Deployment for Cluster<'_> {
         })
     }
 
+    /// Returns the genesis, the document that founds the chain, and the key that the nodes' control
+    /// ports admit.
     async fn credentials(&self) -> Result<(Genesis, SecretKey)> {
         // The cluster is read only for its error, which names the clusters that exist.
         self.scope.cluster(self.name).await?;
@@ -252,6 +261,7 @@ impl Deployment for Cluster<'_> {
             let ca = self.secret(&tls.secret(self.name), "ca.crt").await?;
             data.insert("ca.crt".to_owned(), ByteString(ca));
         }
+        // Only the names in `Connect` matter to `client_secret`.
         if let Some(client) = client {
             let args = Connect {
                 name: self.name.into(),
@@ -275,6 +285,7 @@ impl Deployment for Cluster<'_> {
         Ok(Server::new(&url, &Credentials { token, authorities: value("ca.crt") })?)
     }
 
+    /// Starts a backup, without waiting for it, if nothing else brings a new order to the bucket.
     async fn back_up(&self) -> Result<()> {
         let spec = self.scope.effective_spec(self.name).await?;
         // With `continuous`, the archiver soon brings a new order to the bucket without a backup.
@@ -290,7 +301,8 @@ impl Deployment for Cluster<'_> {
         Ok(())
     }
 
-    /// Returns the command that raises the chain to protocol version 3.
+    /// Returns the command that raises the chain's rules and formats to protocol version 3, which
+    /// `erase` suggests for a chain with an older version.
     fn raise_command(&self) -> String {
         format!("kubectl creto protocol {} 3{}", self.name, self.scope.flags())
     }

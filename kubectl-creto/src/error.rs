@@ -1,4 +1,9 @@
 //! The errors of all commands. Each message names the field, the value and the fix.
+//!
+//! A chain is the replicated log of a CretoCluster. Its validators are the nodes that vote on each
+//! record, and it pauses while too few of them do. Its genesis is the signed document that founds
+//! it. A chain can have several owners, each with a CretoCluster of its own, who exchange files in
+//! a ceremony. A recovery file is an encrypted copy of a cluster's spec and Secrets.
 
 use std::{io, path::PathBuf};
 
@@ -118,7 +123,8 @@ pub enum Error {
          them again, or pass --force"
     )]
     OnlyCopy(String),
-    /// The node does not wait for a snapshot.
+    /// `rejoin` would replace the node's records with a recent signed state, a snapshot, but the
+    /// node has caught up or does not respond.
     #[error("{pod} cannot rejoin from a snapshot: {why}")]
     CannotRejoin {
         /// The pod.
@@ -126,7 +132,8 @@ pub enum Error {
         /// The reason.
         why: &'static str,
     },
-    /// The operator would not replace a validator that lost its volume.
+    /// The operator would not replace a validator that lost its volume. The fields are the
+    /// CretoCluster and the pod.
     #[error(
         "spec.remediation.lostVolume of CretoCluster {0} is Alert, so {1} would stay without a vote; set it to Replace first"
     )]

@@ -1,6 +1,10 @@
 //! `kubectl creto logs`: prints the logs of all pods of a cluster, merged by time.
 //!
 //! With `--follow`, one task streams each pod's log, and new pods are found by polling.
+//!
+//! The tasks send their lines to one loop, whose `Window` holds each line back for a moment, so
+//! that the lines of different pods can be sorted. A task ends with its container. The next poll
+//! starts another one, which resumes after that pod's newest line.
 
 use crate::{
     access::{Scope, limited},
@@ -224,6 +228,7 @@ async fn read(api: Api<Pod>, pod: String, parameters: LogParams, sender: mpsc::S
     let mut lines = stream.lines();
     // The API server takes `since_time` in whole seconds, so it repeats some lines. Skip those.
     let resume_after = parameters.since_time;
+    // A line without a time of its own gets that of the line before it, which `at` carries.
     let mut at = resume_after.unwrap_or_else(Timestamp::now);
     while let Ok(Some(raw)) = lines.try_next().await {
         let line = Line::parse(&pod, &raw, at);

@@ -1,6 +1,7 @@
 //! The kubectl plugin `kubectl creto`: shows a cluster's state and the next steps, and repairs it.
 //!
-//! This file parses the command line and dispatches to one module per command.
+//! A CretoCluster runs a ledger: a chain of records on which its validators, the pods of a
+//! StatefulSet, vote. This file parses the command line and dispatches to one module per command.
 //!
 //! Invariant: the plugin reports only what it has observed, and says since when the rest is
 //! unknown. It changes a cluster as a person would (fields, resources, evictions), so the
@@ -154,12 +155,15 @@ enum Output {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    // If NO_PROXY has an entry on which kube fails, the command runs in a child process with a
+    // cleaned value, and this process only passes on its exit code.
     if let Some(code) = proxy::rerun_if_needed() {
         return code;
     }
 
     let words = std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
     let words: Vec<String> = words.collect();
+    // Shell completion passes an unfinished command line, which clap would reject.
     if let Some((verb, words)) = words.split_first()
         && verb == "__complete"
     {
@@ -219,6 +223,9 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Backup(args) => commands::backup(&scope, args).await,
         Verb::Check(args) => commands::check(&scope, args).await,
         Verb::Repair(args) => commands::repair(&scope, args).await,
+        // `restore` has three forms. --lost-quorum replaces the chain of an existing cluster, and
+        // then resubmits the old chain's last events. --recovery-file recreates a lost cluster, and
+        // the plain form creates a new one beside the old.
         Verb::Restore(args) if args.lost_quorum => {
             let resubmit =
                 async |name: &str| erase::resubmit_tail(&scope, name).await.map_err(Error::Erase);
@@ -283,6 +290,7 @@ async fn status_of_all(
 
     let mut clusters = Vec::new();
     let mut has_unreadable = false;
+    // The guard keeps one resource that does not parse from failing the whole list.
     for DeserializeGuard(found) in listed?.items {
         match found {
             Ok(cluster) => clusters.push(cluster),

@@ -44,6 +44,8 @@ pub fn lines(pod: &str, log: &str) -> Vec<Line> {
 pub fn merge(logs: Vec<Vec<Line>>) -> Vec<Line> {
     let mut all = Vec::new();
     for log in logs {
+        // A line is sorted by the latest time that its pod has reached, which never decreases. The
+        // sort is stable, so lines with the same such time stay in order.
         let mut latest = Timestamp::MIN;
         for line in log {
             latest = latest.max(line.at);

@@ -56,6 +56,7 @@ pub fn select(
 fn cleaned(listed: &str) -> Option<String> {
     let is_valid = |entry: &&str| {
         let entry = entry.trim();
+        // An entry without a prefix length gets 0, which is valid for any address.
         let (address, bits) = entry.split_once('/').unwrap_or((entry, "0"));
         match (address.parse::<IpAddr>(), bits.parse::<u8>()) {
             (Ok(address), Ok(bits)) => bits <= if address.is_ipv4() { 32 } else { 128 },
@@ -74,7 +75,8 @@ fn cleaned(listed: &str) -> Option<String> {
 }
 
 /// Runs this command again with a cleaned NO_PROXY, if the kube crate would fail on it (a trailing
-/// comma is enough). A process cannot change its own environment in safe Rust.
+/// comma is enough). Returns that run's exit code, or `None` if this process has to do the work. A
+/// process cannot change its own environment in safe Rust.
 pub fn rerun_if_needed() -> Option<ExitCode> {
     let cleaned = cleaned(&variable("NO_PROXY")?)?;
     let mut command = Command::new(env::current_exe().ok()?);

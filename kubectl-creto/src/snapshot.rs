@@ -3,6 +3,10 @@
 //! `status`, `report` and other commands decide from the resulting [`Snapshot`].
 //!
 //! Invariant: a part that cannot be read fails no other part. Its field holds the reason instead.
+//!
+//! A node is the Creto process in a pod of the cluster's StatefulSet. Each serves its own status,
+//! which is independent of the one that the operator writes into the CretoCluster. A `Snapshot` is
+//! only this reading, and has nothing to do with volume snapshots.
 
 use crate::{
     access::{Scope, limited},
@@ -49,9 +53,12 @@ pub type ReadResult<T> = Result<T, String>;
 /// Returns true if the archiver reports that its settings would keep records which have expired.
 ///
 /// The archiver is the pod that copies records to the bucket, and the cutoff is the point before
-/// which they have expired. The archiver also reports this while a generated backup key is not
-/// saved, because the operator then withholds the retention age from it. The records still have to
-/// go in that case, so it is no reason to withdraw the cutoff.
+/// which they have expired. Such a dispute normally means that the user should withdraw the cutoff,
+/// which brings those records back.
+///
+/// The exception is a generated backup key that no recovery file has saved yet. The operator then
+/// withholds the retention age from the archiver, which therefore disputes any cutoff. The records
+/// still have to go in that case, so this returns false.
 pub fn disputes_cutoff(cluster: &CretoCluster) -> bool {
     let Some(status) = &cluster.status else { return false };
     let has_unsaved_key = status.conditions.iter().any(|condition| {
@@ -82,7 +89,8 @@ pub struct Operator {
 pub struct Snapshot {
     /// The time at which it was read, by the API server's clock.
     pub now: Timestamp,
-    /// The flags that a command of kubectl needs.
+    /// The kubectl flags that select the same API server, user and namespace, for suggested
+    /// commands.
     pub flags: String,
     /// The kubectl flags that select the API server, without the namespace.
     pub connection_flags: String,
@@ -92,7 +100,8 @@ pub struct Snapshot {
     pub operator: ReadResult<Operator>,
     /// The nodes' pods, by name.
     pub pods: ReadResult<BTreeMap<String, Pod>>,
-    /// The pods of the gateway, the archiver, the history reader and the Jobs.
+    /// The cluster's other pods: the gateway, which serves the clients, the archiver and the
+    /// history reader, which write and read the bucket, and the Jobs.
     pub other_pods: Vec<Pod>,
     /// The nodes' volume claims.
     pub claims: ReadResult<Vec<PersistentVolumeClaim>>,

@@ -3,11 +3,16 @@
 //! `status` and `restore --lost-quorum` use this to tell whether a chain has to be replaced. The
 //! size of a quorum depends on the chain's protocol, so it is read from the status or the nodes,
 //! and never computed from the number of validators.
+//!
+//! A chain is the replicated log, and its validators are the nodes that vote on it. Each signs with
+//! a key on its volume, so one that has lost its volume responds, but cannot vote. A `Snapshot` has
+//! the CretoCluster and the status that each node reports about itself.
 
 use crate::snapshot::Snapshot;
 use cretoai_control::api::Role;
 
-/// Returns the number of validators that a decision needs, if anybody reports it.
+/// Returns the number of validators that a decision needs, if anybody reports it. The operator's
+/// figure counts, or else the highest that a node of this chain reports.
 pub fn quorum_size(snapshot: &Snapshot) -> Option<usize> {
     let status = snapshot.cluster.status.as_ref()?;
     let nodes =

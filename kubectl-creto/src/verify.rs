@@ -1,5 +1,9 @@
 //! `kubectl creto verify`: checks the file of a backup by its own signatures.
 //!
+//! A chain is the log of a ledger's records. Its validators are the nodes that sign them, a quorum
+//! is the number of signatures that a decision needs, and a payload is one event of a client. The
+//! chain id is the hash of the genesis, so either of them identifies the first validators.
+//!
 //! Invariant: all trust comes from the genesis (the signed document that founds a chain) or the
 //! chain id that the caller names. No server is contacted unless `--cluster` is given.
 

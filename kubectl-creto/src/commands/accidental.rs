@@ -1,12 +1,22 @@
 //! A step of `restore --recovery-file`: removes a chain that started empty under the name of a lost
 //! ledger, as when the manifest is applied again before the restore.
 //!
-//! The genesis is the document that starts a chain, and the admin key signs it. A recovery file
-//! holds a cluster's spec and Secrets, encrypted with a passphrase.
+//! A ledger is the whole audit trail. It consists of one or more chains, because each restore
+//! starts a new chain that continues an earlier one. The genesis is the document that starts a
+//! chain, and the admin key signs it. A recovery file holds a cluster's spec and Secrets, encrypted
+//! with a passphrase.
+//!
+//! `check` decides whether the chain that started empty may be replaced. `retire` then takes these
+//! steps:
+//!
+//! 1. It drains the chain by hibernating the cluster. The operator then refuses clients, lets the
+//!    archiver (the pod that uploads records continuously) upload the rest, and stops the pods.
+//! 2. It verifies the chain's records in the bucket, and saves its keys in a second recovery file.
+//! 3. It deletes the genesis, the volumes and the generated admin key.
 //!
 //! Invariant: nothing of that chain is deleted until its writes have stopped, the bucket is
-//! verified to have all its records, and its keys are in a recovery file. The genesis is deleted
-//! first, so a repeated run can tell that those steps are done.
+//! verified to have all its records, and its keys are in a recovery file. The genesis is the first
+//! object to be deleted, so its absence tells a repeated run that steps 1 and 2 are done.
 
 use super::{
     WriteOptions,
@@ -46,8 +56,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks that the chain of `cluster` may be replaced. Returns its ID, and the question with which
 /// the user confirms that.
 ///
-/// The ledger has the chains `lineage` and its backups at `location`. With `is_copy`, it ran in
-/// another namespace or is restored as a drill.
+/// The ledger that is being restored has the chains `lineage` and its backups at `location`. With
+/// `is_copy`, it ran in another namespace or is restored as a drill, which is a rehearsal.
 ///
 /// # Errors
 /// If the chain may be a ledger in its own right, or cannot be backed up completely.
@@ -61,6 +71,7 @@ pub(super) fn check(
     let status = cluster.status.clone().unwrap_or_default();
     let chain = status.chain_id.unwrap_or_default();
     let backup = spec.backup.as_ref();
+    // An owner who lists the ledger's chains as abandoned has started the new chain on purpose.
     let abandons = |backup: &Backup| lineage.iter().any(|id| backup.abandoned_chains.contains(id));
     let has_lost_quorum = status
         .conditions
@@ -111,9 +122,13 @@ pub(super) fn is_archived(cluster: &CretoCluster) -> bool {
 }
 
 /// Returns true if the ledger has refused all writes so far, because its key was never saved.
+///
+/// A new ledger with a generated backup key refuses writes until a recovery file has that key. The
+/// operator records in `status.safeguards` whether it has opened the ledger.
 fn has_no_events(cluster: &CretoCluster) -> bool {
     let safeguards = cluster.status.as_ref().and_then(|status| status.safeguards.as_ref());
-    // A gateway with an image of the user's choice may not know that it has to refuse them.
+    // The gateway, which serves the clients, is what refuses the writes. With an image of the
+    // user's choice, it may not know that it has to.
     let has_own_image = cluster.spec.api.as_ref().is_some_and(|api| api.image.is_some());
     safeguards.is_some_and(|safeguards| !safeguards.accepts_writes) && !has_own_image
 }
@@ -137,6 +152,7 @@ async fn drain(
     let api = scope.api::<CretoCluster>();
     let name = cluster.name_any();
     let mut spec = json!({ "hibernate": true });
+    // Without an archiver, hibernation would not bring the last records to the bucket.
     if !is_archived(cluster) {
         spec["backup"] = json!({ "continuous": { "disabled": false } });
     }
@@ -190,6 +206,8 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
         unrelated.retain(|other| *other != chain);
         let request = Request { id: LATEST.into(), unrelated, ..Request::default() };
         let outcome = run_preflight(async || reader.repository(chain), &request, |_| ()).await?;
+        // The preflight is the check of the bucket that precedes a restore. Here it only selects
+        // the records, which `prove` then downloads and verifies.
         let preflight = outcome.approved()?.1;
         let first_record = 1;
         preflight.prove(first_record, |_| ()).await
@@ -208,6 +226,7 @@ async fn verify(file: &RecoveryFile, sequence: u64, proxy: Option<&Route>) -> Re
 /// deleted, because it lacks the records that were decided while the operator was away.
 fn confirmed_end(stopped: &CretoCluster, chain: &str) -> Result<u64, Error> {
     let end = stopped.status.as_ref().and_then(|status| status.chain_end.as_deref());
+    // The operator writes `CHAIN:SEQUENCE` there once hibernation has archived all records.
     let sequence = end.and_then(|end| end.strip_prefix(chain)?.strip_prefix(':')?.parse().ok());
     sequence.ok_or_else(|| {
         failed(format!(
@@ -251,6 +270,7 @@ pub(super) async fn retire(
     proxy: Option<&Route>,
 ) -> Result<(), Error> {
     let name = cluster.name_any();
+    // The name is that of the user's file, followed by the first eight digits of the chain's ID.
     let saved = path.with_added_extension(format!("{chain:.8}"));
 
     let config_maps = scope.api::<ConfigMap>();
@@ -298,6 +318,7 @@ pub(super) async fn retire(
     let secrets = scope.api::<Secret>();
     let admin_key = format!("{name}-admin-key");
     let admin_key = limited("reading the admin key", secrets.get_opt(&admin_key)).await?;
+    // A Secret that the user has supplied stays. Only one that the operator generated is deleted.
     if let Some(key) = admin_key.filter(super::existing::is_generated) {
         delete(scope, write_options, &key).await?;
     }

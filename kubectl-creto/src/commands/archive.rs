@@ -3,6 +3,11 @@
 //!
 //! The pod is a copy of one that the operator created for the same bucket, so it has that one's
 //! image, credentials, keys, identity and placement. This machine needs no access to the bucket.
+//!
+//! The archiver is the Deployment that uploads new records continuously. A standby is a
+//! CretoCluster without a chain that watches a replica of another region's bucket. It can be
+//! checked, but not repaired. A decision is a step that a repair does not take by itself, such as
+//! giving up lost records, so the user has to request it with a flag.
 
 use super::{WriteOptions, bucket_access::temporary_pod, confirm};
 use crate::{
@@ -103,6 +108,8 @@ async fn check_standby(
     let template = template(scope, cluster).await?;
 
     let abandoned = cluster.spec.backup.iter().flat_map(|backup| &backup.abandoned_chains);
+    // The first run repeats the standby's periodic search of the bucket for ledgers. It skips the
+    // chains that the user has given up.
     let mut ledgers = vec!["ledgers".into(), "--check".into()];
     ledgers.push(format!("--cluster={}/{name}", scope.namespace));
     ledgers.extend(abandoned.map(|chain| format!("--except={chain}")));
@@ -139,6 +146,7 @@ async fn check_standby(
 
 /// Repairs the cluster's bucket, or makes one decision that a repair has left.
 pub async fn repair(scope: &Scope, args: &Repair) -> Result<(), Error> {
+    // `cretoai-backup` is told for which cluster it acts.
     let owner = format!("--cluster={}/{}", scope.namespace, args.name);
     let decision = args.decision();
     let is_decision = decision.is_some() || args.withdraw_cutoff;
@@ -167,7 +175,8 @@ pub async fn repair(scope: &Scope, args: &Repair) -> Result<(), Error> {
 
     let repaired = run(scope, &cluster, arguments).await;
     // The cutoff is the point up to which the bucket's records have expired. Only the archiver
-    // knows whether its settings would now keep some, so a plain repair adds that from the status.
+    // knows whether its settings would now keep some of them, and it reports that in the status. So
+    // a plain repair fails with that report, even if its pod has found nothing.
     if is_decision || !disputes_cutoff(&cluster) {
         return repaired;
     }
@@ -231,6 +240,7 @@ async fn template(scope: &Scope, cluster: &CretoCluster) -> Result<PodTemplateSp
         return Ok(template);
     }
 
+    // A standby has no archiver. Its template is that of the Job `NAME-ledgers`.
     let selector = ListParams::default().labels(&format!("{CLUSTER}={name},cretoai.io/backup"));
     let mut jobs =
         limited("listing the backup Jobs", scope.api::<Job>().list(&selector)).await?.items;
@@ -260,12 +270,14 @@ fn pod(cluster: &str, template: PodTemplateSpec, arguments: Vec<String>) -> Valu
         !IDENTIFYING_LABELS.contains(&name.as_str()) && !name.starts_with("batch.kubernetes.io/")
     });
 
-    // The key for the nodes' archives is not needed, and that of a Job may be gone.
+    // The volume `key` has the key with which the original pod reads records from the nodes. The
+    // copy reads only the bucket, and the key of a finished Job may be gone.
     spec.volumes.iter_mut().for_each(|volumes| volumes.retain(|volume| volume.name != "key"));
     for container in &mut spec.containers {
         let mut env = container.env.take();
         let mut mounts = container.volume_mounts.take();
-        // The validators confirmed that chain hash for one backup only.
+        // That variable has the hash at which the original Job's backup had to end. The validators
+        // confirmed it for that backup only.
         env.iter_mut()
             .for_each(|env| env.retain(|variable| variable.name != "CRETO_BACKUP_CONFIRMED"));
         mounts.iter_mut().for_each(|mounts| mounts.retain(|mount| mount.name != "key"));

@@ -1,4 +1,9 @@
 //! `kubectl creto backup`: creates a CretoBackup, for which the operator then runs a backup Job.
+//!
+//! The operator reports the progress in `status.phase`, which ends as `Completed`, once the backup
+//! is verified, or as `Failed`. A backup is blocked while something keeps it from proceeding, such
+//! as a missing Secret. It then has `status.blockedSince`, and continues by itself once that is
+//! corrected.
 
 use super::{WriteOptions, warn_if_paused};
 use crate::{
@@ -61,7 +66,8 @@ async fn wait(scope: &Scope, name: &str, timeout: SignedDuration) -> Result<(), 
         let backup = limited("reading the CretoBackup", api.get(name)).await;
         let status = match backup {
             Ok(backup) => backup.status.unwrap_or_default(),
-            // The backup goes on without us.
+            // The backup does not depend on this command, so a passing failure of the API server is
+            // retried until --timeout.
             Err(error) if error.is_transient() && Instant::now() < deadline => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;

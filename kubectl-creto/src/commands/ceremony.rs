@@ -4,8 +4,15 @@
 //! Each owner has a CretoCluster and an admin key, which signs the genesis that starts the chain
 //! and each later change of its members. The operators never contact each other. This command
 //! copies their offers and signatures between a directory that the owners share and the ConfigMap
-//! in which this owner's operator reads and writes them. That exchange is the ceremony. An offer is
-//! the file with which an owner introduces itself and its admin key.
+//! in which this owner's operator reads and writes them. That exchange is the ceremony.
+//!
+//! Each file is named after its owner's CretoCluster, with one of these extensions:
+//!
+//! - `.offer` introduces an owner and its admin key.
+//! - `.signature` is an owner's signature of the genesis.
+//! - `.genesis` is the genesis of the running chain, for an owner who joins later.
+//! - `.order` is a change of the validators or admin keys that an owner asks the others to sign.
+//! - `.approval` is an owner's signature of another owner's order.
 //!
 //! Invariant: only the genesis and this owner's own files leave the cluster. They hold no secret.
 
@@ -108,6 +115,8 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
         return Err(Error::NoOffer { name: name.clone(), why: reason });
     }
 
+    // These start as all files of the ConfigMap and all of the directory. Below, `ours` is cut down
+    // to the files to export, and `others` to those to import.
     let mut ours = stored.clone();
     let mut others = files(&args.directory)?;
     // An offer under this name with another admin key is another owner's, and must not be
@@ -122,7 +131,8 @@ pub async fn ceremony(scope: &Scope, args: &Ceremony) -> Result<(), Error> {
 
     ours.retain(|file, _| own.contains(file));
     if status.bootstrapped {
-        // Only an owner who joins needs the genesis, and one copy is enough for all of them.
+        // The chain runs. Only an owner who joins needs its genesis, and one copy is enough for all
+        // of them. So this owner exports it if nobody else has, and imports none.
         if !others.keys().any(|file| file.ends_with(GENESIS)) {
             let genesis = encode_base64(&of_cluster(scope, name).await?);
             ours.insert(format!("{name}{GENESIS}"), genesis);

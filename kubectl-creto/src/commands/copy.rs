@@ -2,8 +2,9 @@
 //!
 //! A rehearsal, or a restore under another name, runs beside the original. Some settings make other
 //! systems act on the cluster's behalf. For example, an annotation can ask a replicator to copy a
-//! client's Secret into the shippers' namespace. The copy's Secret has the same name, so the real
-//! shippers would then write to the copy, and lose their events when it is deleted.
+//! client's Secret into the namespace of the shippers, the programs that send logs to the ledger.
+//! The copy's Secret has the same name, so the real shippers would then write to the copy, and lose
+//! their events when it is deleted.
 //!
 //! `copy/inherited.txt` lists every other field of the spec. A test fails for a field that is in
 //! neither list, so that whoever adds one has to decide.
@@ -16,7 +17,8 @@ type Reset = fn(&mut CretoClusterSpec) -> bool;
 
 /// The fields that act outside the cluster's namespace.
 const OUTWARD: [(&str, Reset); 6] = [
-    // By a name in DNS, for example, clients would reach both chains.
+    // The Service's settings can publish a DNS name, for example, under which clients would then
+    // reach both the original and the copy.
     ("api.service", |spec| {
         spec.api.as_mut().is_some_and(|api| take(&mut api.service) != GatewayService::default())
     }),
@@ -41,7 +43,8 @@ const OUTWARD: [(&str, Reset); 6] = [
         let anchoring = continuous.and_then(|continuous| continuous.anchoring.as_mut());
         anchoring.is_some_and(|anchoring| anchoring.origin.take().is_some())
     }),
-    // The original is the copy's ancestor, so the copy would delete its records from the bucket.
+    // This setting also expires the records of the chains that a restored chain continues. The copy
+    // continues the original, so it would delete the original's records from the bucket.
     ("backup.records.expireAncestors", |spec| {
         let records = spec.backup.as_mut().and_then(|backup| backup.records.as_mut());
         records.is_some_and(|records| records.expire_ancestors.take() == Some(true))

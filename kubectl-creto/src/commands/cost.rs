@@ -1,5 +1,9 @@
 //! Tells whether the chain keeps its quorum, the number of validators that a decision needs, while
 //! one validator is down. `restart` and `replace` check this before they act.
+//!
+//! Validators are the nodes that vote on each new record of the chain, the replicated log. One
+//! participates if it votes now. It is suspected if the chain holds proof that it broke the
+//! protocol.
 
 use crate::status::StatusReport;
 
@@ -34,7 +38,8 @@ impl Cost {
         }
     }
 
-    /// Returns true if the other validators form a quorum.
+    /// Returns true if the other validators form a quorum. `required` is 0 until the operator has
+    /// reported a quorum, and the result is then false.
     pub const fn quorum_stays(&self) -> bool {
         self.left >= self.required && self.required > 0
     }

@@ -1,8 +1,9 @@
 //! The verdict of `kubectl creto restore --drill`, which rehearses a recovery on a copy. It also
 //! verifies an extract, a file with the events of one topic and their proofs.
 //!
-//! The copy proves that the newest records restore. It may hold only those that its retention
-//! keeps, so this machine reads the whole ledger from the bucket.
+//! The copy is a second CretoCluster that the caller has just created from the backups. It proves
+//! that the newest records restore. Its retention settings may leave out the older ones, so this
+//! machine also reads the whole ledger from the bucket. The drill passes if both parts succeed.
 
 use super::{Restore, status_of};
 use crate::{access::Scope, error::Error, status::condition};
@@ -38,7 +39,7 @@ pub(super) async fn evaluate(
         Ok(drilled) => bucket_findings(drilled),
         Err(error) => vec![Err(format!("the bucket: {error}"))],
     };
-    // The extract is not encrypted.
+    // The extract has the events in the clear, so it is deleted before the long wait.
     drop(directory);
 
     eprintln!("waiting for the copy");
@@ -55,6 +56,7 @@ pub(super) async fn evaluate(
         scope.namespace
     );
 
+    // A failed drill takes precedence over a failure to print, such as a closed pipe.
     if let Some(problem) = findings.into_iter().find_map(Result::err) {
         return Err(Error::Check(format!("the drill failed: {problem}")));
     }
@@ -68,11 +70,15 @@ fn bucket_findings(Drilled { checked, extract, problems }: Drilled) -> Vec<Findi
     if findings.is_empty() {
         let first = checked.first;
         let last = checked.sequence;
+        // Records are numbered from 1. If the bucket starts later, it is either at the cutoff, up
+        // to which its records have expired, or the nodes had already deleted the earlier ones.
         let start = match (first, checked.starts_at_cutoff) {
             (1, _) => "",
             (_, true) => "; earlier ones have expired",
             (_, false) => "; earlier ones were pruned before the first backup here",
         };
+        // A hole is a range of records that the bucket lacks. With no problem reported, the user
+        // has accepted the loss of each.
         let losses = checked.holes.iter().map(|hole| {
             format!("; the loss of records {} to {} was accepted", hole.first, hole.last)
         });

@@ -76,6 +76,7 @@ pub(super) fn request(
         spec["backup"] = json!({ "continuous": anchoring });
     }
 
+    // This annotation tells the operator which keys the recovery file holds.
     let annotations = json!({ ANNOTATION: new.annotations().get(ANNOTATION) });
     json!({ "metadata": { "uid": live.uid(), "annotations": annotations }, "spec": spec })
 }
@@ -97,7 +98,8 @@ async fn add_request(
         limited("setting spec.bootstrap", api.patch(&name, &parameters, &request)).await?;
 
     if let Err(error) = check_waiting(scope, &patched).await {
-        // The operator was faster. With the request, it would refuse to run that chain.
+        // The operator has started an empty chain between the two checks. With the request in the
+        // spec, it would refuse to run that chain.
         let undo = Patch::Merge(json!({ "spec": { "bootstrap": null } }));
         limited("removing spec.bootstrap", api.patch(&name, &parameters, &undo)).await?;
         return Err(error);
@@ -109,7 +111,9 @@ async fn add_request(
 pub(super) struct Request<'a> {
     /// The resource to create if there is none.
     pub(super) new: CretoCluster,
-    /// The stored topic rules, which a resource that somebody else has created must have too.
+    /// The rules, found in the bucket, by which topics store only the digests of their events. A
+    /// resource that somebody else has created must have them too, or it would store those events
+    /// in the clear.
     pub(super) stored: &'a StoredClients,
     /// The field manager of the user's manifest, if that is known.
     pub(super) manager: Option<&'a ManagedFieldsEntry>,
@@ -147,6 +151,7 @@ pub(super) async fn establish(
                 let parameters = write_options.restore_post();
                 let created = api.create(&parameters, &args.new);
                 match limited("creating the CretoCluster", created).await {
+                    // Somebody else has created it meanwhile, so the next attempt patches it.
                     Err(error) if error.is_conflict() => continue,
                     created => (created?, "created"),
                 }
@@ -163,6 +168,10 @@ pub(super) async fn establish(
 }
 
 /// Returns `live` as its manifest has it, without the fields that a restore set to stop its chain.
+///
+/// Before a restore replaces a chain that started empty, it drains that chain: it sets
+/// `spec.hibernate`, and switches on continuous archiving if that was off. The restore's field
+/// manager then owns `continuous.disabled`, which shows that the manifest had switched it off.
 pub(super) fn without_drain(live: &CretoCluster) -> CretoCluster {
     let mut cluster = live.clone();
     let added_archiver = live.managed_fields().iter().any(|entry| {

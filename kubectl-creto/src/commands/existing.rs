@@ -1,9 +1,13 @@
 //! Merges the Secrets of a recovery file with those that a restore finds in its namespace.
 //!
-//! The live ones take precedence, so that new bucket credentials work. But a manifest that was
-//! applied again after the disaster leaves a new CA, backup key and seed behind, which must not
-//! displace the saved ones. The seed authenticates the list of clients, and the key ring holds the
-//! earlier backup keys.
+//! A recovery file is the encrypted copy of a cluster's spec and Secrets. "Saved" means from that
+//! file, and "live" means in the namespace. The live Secrets take precedence, so that new bucket
+//! credentials work. But a manifest that was applied again after the disaster makes the operator
+//! generate a new CA, backup key and seed, which must not displace the saved ones.
+//!
+//! The client list names the clients that may use the ledger's API. The seed is the secret from
+//! which their tokens are derived, and which authenticates that list. The key ring holds the
+//! earlier backup keys, which older backups need.
 
 use super::WriteOptions;
 use crate::{
@@ -31,8 +35,9 @@ pub(super) fn is_generated(secret: &Secret) -> bool {
     manager.is_some_and(|manager| manager == "creto-operator")
 }
 
-/// Returns true if the operator generated `secret` for `cluster`, which is assumed not to run the
-/// lost ledger.
+/// Returns true if the operator generated `secret` for `cluster`, and not for an earlier
+/// CretoCluster of that name, as the creation times show. `cluster` is assumed not to run the lost
+/// ledger.
 pub(super) fn is_regenerated(secret: &Secret, cluster: &CretoCluster) -> bool {
     is_generated(secret) && secret.creation_timestamp() >= cluster.creation_timestamp()
 }
@@ -53,6 +58,7 @@ where
 {
     let api = scope.api::<K>();
     let what = format!("{} {}", K::kind(&()), object.name_any());
+    // The rest of the saved metadata, such as the UID and the owners, is that of the lost object.
     let ObjectMeta { name, labels, annotations, .. } = object.meta().clone();
     *object.meta_mut() = ObjectMeta { name, labels, annotations, ..ObjectMeta::default() };
 
@@ -76,8 +82,9 @@ where
     Ok(Some(live))
 }
 
-/// Writes the `saved` Secrets. Generated ones are overwritten unless they are among the `kept`. The
-/// key `ring` only ever grows.
+/// Creates the `saved` Secrets that are missing. A live one is overwritten only if the operator
+/// generated it and it is not among the `kept`. The Secret named `ring` is the key ring, which gets
+/// the keys of both versions and so only ever grows.
 pub(super) async fn write_secrets(
     scope: &Scope,
     write_options: WriteOptions,
@@ -93,6 +100,8 @@ pub(super) async fn write_secrets(
         if name == ring {
             let own = value(from_ref(&live), ring, OLD_KEYS).to_vec();
             let merged = merged_ring(from_ref(&live), from_ref(secret), ring).into_bytes();
+            // The merge sorts the keys, so it replaces the live ring only if it is longer.
+            // Otherwise a new order alone would cause a write.
             let keys = if merged.len() > own.len() { merged } else { own };
             data.get_or_insert_default().insert(OLD_KEYS.into(), ByteString(keys));
         }
@@ -100,7 +109,9 @@ pub(super) async fn write_secrets(
         if is_kept {
             eprintln!("Secret {name} exists, and is kept");
         } else {
-            // The keys of an accidental chain do not outdate the recovery file.
+            // The caller derives the annotation that marks the recovery file as current from
+            // `saved`. The ring may have gained the keys of a chain that started empty after the
+            // disaster, and those must not make the file look outdated.
             secret.data.clone_from(&data);
         }
 
@@ -161,6 +172,7 @@ pub(super) fn client_list(
 ) -> Result<ClientList, String> {
     let [saved_list, live_list] = [saved, live]
         .map(|secrets| String::from_utf8_lossy(value(secrets, &list_secret(cluster), LIST_KEY)));
+    // `value` takes the first match, so a live seed takes precedence over the saved one.
     let secrets = [live, saved].concat();
     let seed = value(&secrets, &seed_secret(cluster), SEED_KEY);
 

@@ -1,10 +1,14 @@
 //! A check of `restore --recovery-file`: tells whether the restore would fence a chain that still
 //! runs, that is, make it refuse writes.
 //!
-//! A restored chain with the same namespace and name makes the gateways of its origin refuse
-//! writes. That is meant after a disaster, and an outage after a rehearsal in another Kubernetes
-//! cluster. The bucket is all that both can see, so this checks whether records still arrive. An
-//! idle chain archives nothing, and cannot be told from a lost one.
+//! A chain is the log of records, and a restore starts a new one that continues the old one. The
+//! old chain's gateways, which serve its clients, refuse writes once the bucket has such a
+//! successor with the same namespace and name. After a disaster that is intended. After a rehearsal
+//! in another Kubernetes cluster it is an outage.
+//!
+//! The bucket is all that both Kubernetes clusters can see. So this checks whether the old chain's
+//! archiver, which uploads new records continuously, still adds any. An idle chain archives
+//! nothing, and cannot be told from a lost one.
 
 use crate::{access::Scope, error::Error, recovery_file::failed, times::to_kubernetes};
 use cretoai_bucket::repository::Repository;
@@ -33,6 +37,7 @@ pub(super) async fn question(
         return Ok(None);
     };
 
+    // These are the number and the time of the last archived record.
     let (sequence, time) = match repository.increments().last().await {
         Ok(Some(last)) => last,
         // The restore's own check has reported the damage, and a running chain would heal it.
@@ -41,7 +46,9 @@ pub(super) async fn question(
         Err(error) => return Err(failed(error)),
     };
 
-    // A chain that has events uploads its next increment, a batch of records, within the lag.
+    // A chain that has events uploads its next increment, a batch of records, within
+    // `maxLagSeconds` of the last one. So the bucket is watched for the rest of that period, and
+    // not at all if the period is over.
     let period = SignedDuration::from_secs(i64::from(archiver.max_lag_seconds) + MARGIN_SECONDS);
     let now = scope.now().await?;
     let age = now.duration_since(to_kubernetes(time).map_err(failed)?);

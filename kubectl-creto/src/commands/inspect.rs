@@ -1,8 +1,13 @@
 //! Checks a restore against the bucket before anything is created. The restore's Job repeats the
 //! same check, the preflight, in the cluster. A timeline is the index of a backup's records.
 //!
-//! A restore starts a new chain from a checkpoint of a backup. The final records after the last
-//! checkpoint are the tail, whose events have to be resubmitted to the new chain.
+//! A restore starts a new chain from a checkpoint of a backup. A checkpoint is a state of the old
+//! chain that a quorum of its validators has signed. The decided records after the last checkpoint
+//! are the tail, whose events have to be resubmitted to the new chain.
+//!
+//! `Recovery` is the restore request as the CretoCluster's spec has it, and `Request` is the same
+//! in the form that the preflight takes. A later chain is one that an earlier restore has already
+//! derived from this one, so that restoring this one again would drop its records.
 
 use super::bucket_access::bucket::Reader;
 use crate::times::from_kubernetes;
@@ -27,8 +32,8 @@ pub(super) struct Inspection {
     pub(super) bytes: u64,
     /// The warnings that the user has to confirm.
     pub(super) questions: Vec<String>,
-    /// Whether the Job may find a later chain. It leaves that out only if the request's
-    /// `requested_at` is after that chain's backups.
+    /// Whether the Job may find a later chain. The Job drops that chain's records only if the
+    /// request's `requested_at` is after that chain's backups, so the caller has to set that time.
     pub(super) has_later_chain: bool,
     /// Whether the nodes get a tail.
     pub(super) has_tail: bool,
@@ -41,7 +46,8 @@ fn parse_hash(text: Option<&String>) -> Option<Hash> {
 }
 
 /// Returns the request that the Job of a cluster with this `spec` will make. `base` supplies what
-/// the spec lacks, such as the intent and the time to wait.
+/// the spec lacks, such as the intent (which losses the user accepts) and the time to wait for
+/// missing objects.
 fn request(
     recovery: &Recovery,
     spec: &CretoClusterSpec,
@@ -57,6 +63,8 @@ fn request(
     let time = recovery.time.as_ref().map(|time| from_kubernetes(time.0)).transpose()?;
     let end = recovery.end.as_deref().map(str::parse).transpose();
 
+    // The user can declare other chains in the bucket as unrelated, so that they are not read, or
+    // as abandoned, so that they do not stop the restore.
     let variables = spec.backup.iter().flat_map(|backup| &backup.env);
     let lists = variables
         .filter(|variable| variable.name == "CRETO_UNRELATED_CHAINS")
@@ -90,6 +98,8 @@ pub(super) async fn inspect(
     base: Request,
     resubmit: &str,
 ) -> Result<Inspection, BackupError> {
+    // These failures count as an outage of the bucket, and not as a refusal of the restore. A
+    // caller can then go on, and leave the check to the Job.
     let unchecked = |reason: String| BackupError::outage("opening", "it".into(), reason);
     let (Some(chain), Some(_)) = (parse_hash(recovery.chain_id.as_ref()), &recovery.id) else {
         return Err(unchecked("the backup has no valid chain ID".into()));
@@ -98,12 +108,15 @@ pub(super) async fn inspect(
 
     let request = request(recovery, spec, base)?;
     // Contents that cannot be read are normally a warning, and the Job tries again. They are an
-    // error for a replica, a request that needs the whole history, and after --wait.
+    // error if the bucket is a replica of another region's, with --newest or --end, which depend on
+    // the whole history, and after --wait.
     let is_strict =
         request.intent.is_replica || request.needs_whole_history() || !request.wait.is_zero();
     let on_wait = |missing: &str| eprintln!("waiting: {missing}");
     let outcome =
         Box::pin(run_preflight(async || reader.repository(chain), &request, on_wait)).await?;
+    // `decision` is the approval or the refusal. `contents` describes the records to deliver, and
+    // can fail by itself.
     let Approval { mut warnings, abandoned, has_later_chain, .. } = outcome.decision?;
     let preflight = match outcome.contents {
         Err(error) if is_strict => return Err(error),
@@ -163,7 +176,9 @@ async fn measure(
 ) -> Result<u64, BackupError> {
     if let Some(Preflight { repository, timeline, .. }) = preflight {
         match measure_timeline(repository, timeline.clone(), request).await {
-            // This timeline loads its pages on demand. If one is lost, `latest` is another backup.
+            // This timeline loads its pages, the parts of the index, on demand. If one is lost,
+            // `latest` stands for another backup, which the code below finds by loading all pages
+            // at once.
             Err(error)
                 if error.is_unreadable()
                     || matches!(
@@ -185,6 +200,8 @@ async fn measure_timeline(
     mut timeline: TimelineView,
     request: &Request,
 ) -> Result<u64, BackupError> {
+    // A point is the sequence or time of --sequence or --time. Without one, the restore goes to the
+    // end of the archive, so no record may be missing on the way.
     if request.point.is_none() {
         timeline.check_complete()?;
     }
@@ -201,7 +218,8 @@ async fn measure_timeline(
         return Err(BackupError::Settings(reason));
     }
 
-    // This also loads the page of the last record.
+    // This cuts the timeline down to the records that the nodes will keep. It also loads the page
+    // of the last record.
     timeline.retain(repository, request.limits(), sequence).await?;
     match timeline.end_time(repository).await {
         Ok(end) => eprintln!("the backup has records {first} to {sequence}, as of {end}"),

@@ -1,8 +1,15 @@
 //! `kubectl creto migrate-storage`: moves the validators to `spec.storage.storageClassName`. It
 //! replaces them one at a time, and each copies the ledger from its peers onto a new volume.
 //!
-//! Invariant: a volume is deleted only while all validators participate and have their history. The
-//! command keeps no state, so it can be interrupted and run again.
+//! A validator is a node that votes on the ledger's records. To replace one, the command deletes
+//! its claim and its pod. The StatefulSet creates a claim of the new class, the node on it
+//! generates a new key, and the operator gives it the old one's place. The command first tests the
+//! class with a claim and a pod of its own, so that no volume is deleted for a class that does not
+//! work.
+//!
+//! Invariant: a volume is deleted only while the cluster is settled: all validators vote, none is
+//! still copying older records, and the operator has no change in progress. The command keeps no
+//! state, so it can be interrupted and run again.
 
 use super::{
     Replace, WriteOptions, accidental::delete, bucket_access::temporary_pod, confirm, replace,
@@ -57,6 +64,7 @@ fn target_class(cluster: &CretoCluster) -> Result<String, Error> {
             "the chain tolerates no fault; raise spec.replicas to 4 first"
         }
         _ if spec.paused || spec.hibernate => "set spec.paused and spec.hibernate to false first",
+        // With `Alert`, the operator would only report the empty volume, and not give it a vote.
         _ if spec.remediation.lost_volume == LostVolume::Alert => {
             "set spec.remediation.lostVolume to Replace first"
         }
@@ -75,7 +83,8 @@ fn wait_reason(snapshot: &Snapshot, moved: Option<&MemberStatus>) -> Option<Stri
         return Some("the operator has not seen the spec yet".into());
     };
 
-    // A replaced validator rejoins with a new key, so its old key shows that it has not yet.
+    // A replaced validator rejoins with a new key, so it has not rejoined while the status still
+    // lists its old key.
     if let Some(old) = moved
         && status.members.iter().any(|member| member.key_fingerprint == old.key_fingerprint)
     {
@@ -189,6 +198,7 @@ async fn check_binding(
         return Ok(());
     }
 
+    // The pod only has to start with the volume mounted, so it prints its version and ends.
     let mut pod = temporary_pod::manifest(&cluster.spec, &prefix, image, "--version");
     pod["metadata"]["ownerReferences"] = json!(claim.owner_references());
     pod["spec"]["affinity"]["nodeAffinity"] = json!(cluster.spec.affinity)["nodeAffinity"].take();
@@ -245,6 +255,7 @@ pub async fn migrate_storage(scope: &Scope, args: &MigrateStorage) -> Result<(),
             break;
         }
         let find = |cluster| outdated(&cluster).into_iter().find(|member| member.name == *pod);
+        // Somebody else may have moved this validator since the list was made.
         let Some(member) = find(wait_until_settled(scope, args, &class, None).await?) else {
             continue;
         };

@@ -3,6 +3,10 @@
 //!
 //! A command states its cost before it acts, identifies its object by UID, and then says how to
 //! watch the result. With `--dry-run` the API server validates the request and changes nothing.
+//!
+//! A node is the Creto process in a pod of the cluster's StatefulSet. `restore` has three forms:
+//! the plain one in `restore`, `--recovery-file` in `recover`, and `--lost-quorum` in
+//! `lost_quorum`. Most of the modules that export nothing here are steps of those.
 
 mod accidental;
 mod archive;
@@ -84,11 +88,13 @@ impl WriteOptions {
     }
 
     /// Returns the parameters for creating a restored CretoCluster. They name a separate field
-    /// manager, whose fields [`ownership::hand_over`] then passes on.
+    /// manager, whose fields [`ownership::hand_over`] then passes on to the manager of the user's
+    /// manifest.
     fn restore_post(self) -> PostParams {
         PostParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.post() }
     }
 
+    /// Returns the parameters for a patch under the same field manager as `restore_post`.
     fn restore_patch(self) -> PatchParams {
         PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.patch() }
     }

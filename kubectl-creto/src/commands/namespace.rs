@@ -11,8 +11,9 @@ use kube::{
     api::{ObjectMeta, Patch},
 };
 
-/// Creates the namespace if it is gone, and applies the Secret. Returns whether the namespace
-/// exists now, which it does not after a dry run.
+/// Creates the namespace if it is gone, and applies `secret`, which has the bucket's credentials
+/// from --credentials-from-env. Returns false only if the namespace is missing and a dry run has
+/// not created it.
 pub(super) async fn prepare_namespace(
     scope: &Scope,
     write_options: WriteOptions,
@@ -21,7 +22,8 @@ pub(super) async fn prepare_namespace(
     let api = Api::<Namespace>::all(scope.client.clone());
     let name = &scope.namespace;
 
-    // A user may lack the permission to read namespaces, so only "not found" counts.
+    // A user may lack the permission to read namespaces, so any other error than "not found" is
+    // ignored, and the namespace is assumed to exist.
     if matches!(limited("reading the namespace", api.get_opt(name)).await, Ok(None)) {
         let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
         let namespace = Namespace { metadata, ..Namespace::default() };

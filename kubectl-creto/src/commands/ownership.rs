@@ -3,6 +3,10 @@
 //!
 //! The spec should belong to the user's manifest. A field that the plugin still owned would
 //! conflict with the next server-side apply, or stay although the manifest lacks it.
+//!
+//! The manifest's manager is the field manager of the tool that applies it, such as Helm or Flux. A
+//! restore writes under a manager of its own, which `is_restorer` recognizes. `ownership::release`
+//! computes the new `managedFields`, and this file stores them.
 
 use super::{MANAGER, WriteOptions, status_of};
 use crate::{
@@ -64,7 +68,8 @@ async fn rewrite(
 }
 
 /// Gives the spec that a restore created to the manifest's manager: the present one, or else the
-/// `saved` one. Without either, the first apply takes the fields that it sets.
+/// one that was `saved` in a recovery file, the copy of the lost cluster's spec. Without either,
+/// the first apply takes the fields that it sets.
 pub(super) async fn hand_over(
     scope: &Scope,
     write_options: WriteOptions,
@@ -77,8 +82,8 @@ pub(super) async fn hand_over(
     rewrite(scope, write_options, cluster, change).await
 }
 
-/// Gives up the fields of a one-time request. They keep their values, and a manifest can set them
-/// without a conflict.
+/// Gives up the fields of a one-time request, such as a key rotation. They keep their values, and a
+/// manifest can set them without a conflict.
 pub(super) async fn disown(
     scope: &Scope,
     write_options: WriteOptions,

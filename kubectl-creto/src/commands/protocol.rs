@@ -1,6 +1,11 @@
 //! `kubectl creto protocol`: requests a higher version of the protocol that the validators run.
 //!
 //! The command sets an annotation, and the operator activates the version. That cannot be undone.
+//!
+//! The version belongs to the chain, the replicated log on which the validators vote, and fixes its
+//! rules and formats. It is distinct from the software's release. Version 4 lowers the votes that
+//! six validators need to four. Older verifiers then reject the chain's receipts, the offline
+//! proofs that an event was recorded, so the command warns before that step.
 
 use super::{WriteOptions, confirm, status_of, warn_if_paused};
 use crate::{
@@ -33,6 +38,7 @@ pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
     let protocol = args.protocol;
     let write_options = args.write_options;
     let cluster = scope.cluster(name).await?;
+    // A status that names no version is that of a chain with the first one.
     let current = cluster.status.as_ref().and_then(|status| status.protocol_version).unwrap_or(1);
     if current > i64::from(protocol) {
         let what = format!("cretocluster/{name} already runs protocol version {current}");

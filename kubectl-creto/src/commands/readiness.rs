@@ -1,5 +1,9 @@
 //! The last step of `restore --wait-ready`: waits until the restored chain is ready, and then
 //! removes the restore request, `spec.bootstrap`. `restore --lost-quorum` shares the helpers.
+//!
+//! A restore starts a new chain (the log of records) from a backup. The operator runs it in a Job,
+//! reports what that Job warns of in the condition ConfigWarning, and sets `status.restored` to the
+//! point from which the new chain continues.
 
 use super::{WriteOptions, status_of};
 use crate::{
@@ -33,6 +37,9 @@ pub(super) fn show_progress(status: &CretoClusterStatus, shown: &mut String) {
 /// bucket has to keep the warning until a person has corrected that.
 pub(super) fn may_remove_request(status: &CretoClusterStatus) -> bool {
     let Some(warning) = condition(status, kind::CONFIG_WARNING) else { return true };
+    // The condition also reports problems that have nothing to do with the restore. These reasons
+    // are the restore's: a test write to the bucket failed, later records were left out, the nodes
+    // got only the newest records, or no write could be tested.
     let is_unwritable = warning.reason == "DestinationUnwritable";
     if is_unwritable
         || ["RolledBack", "ShortRestore", "DestinationUntested"].contains(&&*warning.reason)

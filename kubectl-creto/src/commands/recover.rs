@@ -1,15 +1,29 @@
 //! `kubectl creto restore --recovery-file`: recreates a cluster so that its clients resume
 //! unchanged.
 //!
-//! A recovery file holds the spec and the Secrets of a cluster. Each restore starts a new chain
-//! that continues an earlier one, so one ledger can consist of several chains, and the bucket may
-//! have newer ones than the file names. A drill is a rehearsal, which restores a copy. A
-//! CretoCluster is waiting if it exists, but has not started a chain.
+//! A recovery file holds the spec and the Secrets of a cluster. Each restore starts a new chain (a
+//! log of records) that continues an earlier one, so one ledger can consist of several chains, and
+//! the bucket may have newer ones than the file names. A drill is a rehearsal, which restores a
+//! copy. A CretoCluster is waiting if it exists, but has not started a chain.
 //!
 //! Everything is checked before anything is created, apart from a pod that reads the bucket and
 //! what that needs. The restore request comes last, so a run that fails can be repeated. A
 //! CretoCluster that exists keeps its spec, which its manifest owns. Otherwise the spec is the
 //! newest one [in the bucket](settings).
+//!
+//! The steps are:
+//!
+//! 1. Decide which Secrets of the namespace stay, and connect to the bucket.
+//! 2. Update the file's settings from the bucket, and choose the chain to restore.
+//! 3. Check the restore, build the CretoCluster, and ask the user all questions.
+//! 4. Remove an accidental chain, one that started empty because the manifest was applied again.
+//! 5. Write the saved objects, and then the request in `spec.bootstrap`, for which the operator
+//!    runs a Job.
+//!
+//! The client list names the clients that may use the ledger's API, and the bucket has a copy of
+//! it. The seed is the Secret that authenticates the list, and from which the clients' tokens are
+//! derived. The anchor log is the log of the chain's hashes that outside witnesses sign. A copy is
+//! a drill, or a restore into another namespace, and runs beside the original.
 
 use super::{
     accidental,
@@ -53,7 +67,8 @@ use serde_json::json;
 use std::{io::IsTerminal, path::Path};
 
 /// Returns the file's chain and those that restores of the same cluster have derived from it, the
-/// newest last. The second list has the chains that claim this, but are not authenticated.
+/// newest last. The second list has the chains that claim this, but were not written with the
+/// backup key. Anybody who can write to the bucket could have added those.
 fn lineage(family: &Family, file: &RecoveryFile, scope: &Scope) -> Result<[Vec<Hash>; 2], Error> {
     let first = file.chain_id.parse().map_err(failed)?;
     let own =
@@ -69,8 +84,8 @@ fn lineage(family: &Family, file: &RecoveryFile, scope: &Scope) -> Result<[Vec<H
     Ok([authentic, claimed])
 }
 
-/// Returns the chain that continues the ledger among `chains`. A fork is an error, unless the user
-/// has `named` a chain.
+/// Returns the chain that continues the ledger among `chains`. A fork, in which several chains
+/// compete for that, is an error, unless the user has `named` a chain.
 async fn newest_chain(
     family: &Family,
     chains: &[Hash],
@@ -103,7 +118,8 @@ async fn live_secrets(
     Ok(live)
 }
 
-/// Fails if a `kept` Secret has another CA or tokens file than the one to restore.
+/// Fails if a `kept` Secret has another CA or tokens file (the user's own list of callers) than the
+/// one to restore, because that would change who can connect.
 fn check_callers(file: &RecoveryFile, kept: &[Secret]) -> Result<(), Error> {
     let Some(api) = file.spec.effective(&file.name).api else { return Ok(()) };
     let ca = api.tls.and_then(|tls| tls.ca_secret(&file.name)).map(|ca| (ca, "ca.key".into()));
@@ -127,7 +143,8 @@ fn from_file(
     new.spec = if is_copy { continued(&new, recovery) } else { continued_in_place(&new, recovery) };
     if args.drill {
         new.spec.backup = None;
-        // A drill has no backups to wait for, and the original's bucket has what it prunes.
+        // Nodes normally delete old records only once a backup has them. A drill has no backups to
+        // wait for, and the original's bucket has what it deletes.
         if let Some(records) = &mut new.spec.storage.records {
             records.require_archived = Some(false);
         }
@@ -175,6 +192,8 @@ async fn existing(
     let Some(mut live) = limited("reading the CretoCluster", api.get_opt(name)).await? else {
         return Ok(None);
     };
+    // The portable spec also states the settings that only the status records, so it means the same
+    // in a recreated resource.
     live.spec = resolve(&live).portable;
 
     // A drill needs a cluster of its own, and a copy in another namespace never replaces a chain.
@@ -252,7 +271,8 @@ async fn recover_with(
     // Decide which Secrets of the namespace stay. Those that the operator has generated since the
     // disaster give way to the saved ones.
     let live = live_secrets(scope, &file, &[]).await?;
-    // The cluster is read after the Secrets, so it is found if it has caused any of them.
+    // The cluster is read after the Secrets. If the operator has generated any of them for a new
+    // CretoCluster, this read therefore finds that CretoCluster.
     let existing = existing(scope, args, &file).await?;
     let existing = existing.as_ref();
     let is_replaced = |secret: &Secret| {
@@ -271,13 +291,17 @@ async fn recover_with(
     let [authentic, claimed] = lineage(&family, &file, scope)?;
     let named = args.named_chain().and_then(|id| id.parse::<Hash>().ok());
 
-    // Update the file's settings from the bucket. A client list authenticates itself, so those of
-    // all chains are read, and a rollback does not undo a revocation.
+    // Update the file's settings from the bucket. The seed verifies each client list, so the lists
+    // of all chains are read, even of those that are only claimed or are left out. Restoring an
+    // earlier state therefore does not bring back a revoked client.
     let with_lists = [&authentic[..], named.as_slice(), &claimed].concat();
     let saved_secrets = Vec::from_iter(file.secrets.iter().map(Secret::name_any));
     let from_file_only = args.clients_from_file;
     let stored = settings::update(&mut file, reader, &with_lists, &kept, from_file_only).await?;
+    // Fail if the spec lacks a rule by which a topic stored only the digests of its events.
     stored.check_rules(deciding_spec(existing, &file))?;
+    // The updated settings may name further Secrets, whose live versions are sorted in the same
+    // way.
     let added = live_secrets(scope, &file, &saved_secrets).await?;
     kept.extend(added.into_iter().filter(|secret| !is_replaced(secret)));
     if !args.keep_secrets {
@@ -309,7 +333,8 @@ async fn recover_with(
     let mut request = args.request(Intent {
         form: Form::RecoveryFile,
         rolls_back: args.rolls_back(),
-        // A script that rolls back cannot be asked.
+        // A rollback may bring back clients that an unreadable later chain has revoked. A script
+        // cannot be asked about that, so it counts as accepted without a terminal.
         accepts_old_clients: args.clients_from_file || !std::io::stdin().is_terminal(),
         names_chain: named.is_some(),
         is_copy,
@@ -342,8 +367,8 @@ async fn recover_with(
 
     // Ask all questions at once, before anything is changed.
     questions.extend(stored.question(&name, &file.spec, existing.map(|cluster| &cluster.spec)));
-    // The restored chain makes the old one refuse writes, if that still runs. A switchover (--end)
-    // has stopped the old chain, and a copy has another name.
+    // The restored chain makes the old one refuse writes, if that still runs. A planned move to
+    // another region (--end) has stopped the old chain, and a copy has another name.
     let may_fence_old_chain = !is_copy && args.end.is_none();
     let prompts_user = !args.yes && !write_options.dry_run;
     if may_fence_old_chain && prompts_user {
@@ -382,6 +407,7 @@ async fn recover_with(
         *new.labels_mut() = labels;
         *new.annotations_mut() = annotations;
         new.annotations_mut().insert(ANNOTATION.into(), file.annotation()?);
+        // The accidental chain's CretoCluster is deleted, and `establish` creates it anew.
         if let Some(cluster) = running {
             accidental::delete(scope, write_options, cluster).await?;
         }
@@ -466,7 +492,9 @@ async fn open_source(
     let saved_chain = file.chain_id.parse().map_err(failed)?;
     let (destination, reader) = connector.choose((&saved, saved_chain), flags, waiting).await?;
 
-    // A standby always reads a replica. In a failback, that is the file's own destination.
+    // A standby, a waiting cluster that watches a replica of another region's bucket, always reads
+    // a replica. When the ledger moves back to its first region, that is the file's own
+    // destination, so the locations alone would not show it.
     let is_replica = is_standby || destination.location() != saved.location();
     Ok(Source { destination, reader, route: connector.route, credentials, is_replica })
 }
@@ -598,7 +626,8 @@ async fn write_saved_objects(
     if let Some(list) = stored.list.clone()
         && !write_options.dry_run
     {
-        // With empty tokens, the gateway admits no client until the operator has rendered the list.
+        // The gateway reads only `TOKENS_KEY`, which the operator renders from the list. It is
+        // emptied, so that the gateway admits no client until then.
         let list = ByteString(list.into());
         let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
         let api = scope.api::<Secret>();

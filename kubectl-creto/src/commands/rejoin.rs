@@ -1,5 +1,9 @@
 //! `kubectl creto rejoin POD`: lets a node that cannot catch up with its peers delete its records
 //! and continue from a snapshot. The command annotates the pod, and the operator tells the node.
+//!
+//! A node is the Creto process in a pod, and stores the ledger as records, numbered by their
+//! sequence. A snapshot here is a recent state of the ledger that the validators have signed. The
+//! variable `snapshot` is something else: what this command has read about the cluster.
 
 use super::{WriteOptions, confirm, node, replace::check_backfills, status_of, warn_if_paused};
 use crate::{
@@ -41,6 +45,7 @@ pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
         Some(Ok(status)) => (status.first, status.sequence),
         _ => return refuse("its node does not respond; see `kubectl creto status`"),
     };
+    // Refuse if this node has the only copy of some records, or a peer is still copying old ones.
     if !args.force {
         check_backfills(&snapshot.cluster, &name)?;
     }
@@ -52,6 +57,7 @@ pub async fn rejoin(scope: &Scope, args: &Rejoin) -> Result<(), Error> {
     warn_if_paused(&snapshot.cluster);
     confirm(args.yes, write_options, &risk)?;
 
+    // The value is the node's newest sequence, so the permission lapses once the node has moved on.
     let metadata = json!({ "uid": pod.uid(), "annotations": { REJOIN_AT: sequence.to_string() } });
     let pods = scope.api::<Pod>();
     let patch = Patch::Merge(json!({ "metadata": metadata }));

@@ -1,8 +1,10 @@
 //! `kubectl creto replace POD`: replaces a validator whose disk is lost or whose key has leaked.
 //!
-//! The command only deletes the volume claim and the pod. The new node generates a key, and the
-//! operator swaps that into the validator set. The node copies the older records from its peers,
-//! which is called a backfill.
+//! A validator is a node that votes on the ledger's records, with a signing key that is on its
+//! volume. The command only deletes the volume claim and the pod. The new node generates a key, and
+//! the operator swaps that into the validator set. The other validators have to decide that swap,
+//! so they must be a quorum, the number that a decision needs. The node copies the older records
+//! from its peers, which is called a backfill.
 
 use super::{Cost, WriteOptions, confirm, node, status_of, warn_if_paused};
 use crate::{
@@ -39,9 +41,11 @@ pub(super) fn check_backfills(
     pod: &str,
 ) -> Result<(), Error> {
     let mut members = cluster.status.iter().flat_map(|status| {
-        // A Byzantine validator could claim a backfill forever.
+        // A suspected validator is proven to have broken the protocol. It is ignored, because it
+        // could claim a backfill forever.
         status.members.iter().filter(|member| !status.suspected.contains(&member.name))
     });
+    // `first` is the member's oldest record. It is truncated if no peer supplied the earlier ones.
     let history = |member: &MemberStatus| History {
         first: member.first_sequence.and_then(|first| first.try_into().ok()),
         is_truncated: member.history_truncated == Some(true),
@@ -65,6 +69,7 @@ pub async fn replace(scope: &Scope, args: &Replace) -> Result<(), Error> {
     let name = pod.name_any();
     let write_options = args.write_options;
 
+    // With `Alert`, the operator would only report the empty volume, and not swap the key in.
     if snapshot.cluster.spec.remediation.lost_volume == LostVolume::Alert {
         return Err(Error::OnlyAlerts(status_report.name, name));
     }
@@ -101,6 +106,7 @@ pub async fn replace(scope: &Scope, args: &Replace) -> Result<(), Error> {
     limited(&format!("deleting pod {name}"), pods.delete(&name, &parameters)).await?;
 
     let mut what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
+    // These are the Kubernetes Nodes that do not respond. No kubelet ends a pod on one of them.
     let lost = snapshot.cluster.status.as_ref().map(lost_nodes).unwrap_or_default();
     let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
     if let Some(host) = host.filter(|host| lost.contains(host)) {

@@ -38,6 +38,8 @@ pub async fn restart(scope: &Scope, args: &Restart) -> Result<(), Error> {
     let api = scope.api::<Pod>();
 
     let cost = Cost::of(&status_report, &name);
+    // `Cost` counts the other validators that vote. If they are enough, the eviction happens right
+    // here, and only a refusal by the PodDisruptionBudget yields a blocker.
     let blocker = if cost.pauses() {
         Some(cost.sentence())
     } else {

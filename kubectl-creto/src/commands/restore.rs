@@ -4,8 +4,13 @@
 //! checks the bucket, and creates the resource with the restore request in `spec.bootstrap`. The
 //! operator's Job then does the restore.
 //!
-//! Each restore starts a new chain, so a bucket can hold several chains of one ledger. A rollback
-//! is a restore that leaves out the records of a later chain.
+//! A chain is a log of records, and a ledger is the whole audit trail. Each restore starts a new
+//! chain, so a bucket can hold several chains of one ledger. A rollback is a restore that leaves
+//! out the records of a later chain.
+//!
+//! `Recovery` is the restore request as the spec has it. `Request` is its form for this machine's
+//! check of the bucket. A destination names a bucket and the Secrets for it, and `like` is the
+//! existing CretoCluster whose settings are copied.
 //!
 //! The flags and helpers here also serve `--recovery-file`, in `recover`, and `--lost-quorum`, in
 //! `lost_quorum`.
@@ -205,7 +210,8 @@ impl Restore {
         self.chain_id.clone().or(self.end.map(|end| end.chain_id.to_string()))
     }
 
-    /// Returns the options for checking the bucket that the new cluster's spec does not hold.
+    /// Returns the options for checking the bucket that the new cluster's spec does not hold. The
+    /// `intent` says which form of restore this is, and which losses the user accepts.
     pub(super) fn request(&self, intent: Intent) -> Request {
         Request { intent, wait: self.wait.unwrap_or_default().unsigned_abs(), ..Request::default() }
     }
@@ -240,6 +246,7 @@ async fn list(
     destination: &Destination,
     pods: &mut Pods,
 ) -> Result<String, Error> {
+    // The spec only supplies the settings of a proxy pod, so the defaults will do.
     let spec = with_defaults(Recovery::default())?;
     // A listing leaves nothing behind, so it stores no credentials for a pod.
     let may_start_pod = args.list && !args.location.credentials_from_env;
@@ -273,7 +280,8 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     let rolls_back = copies_live_chain || args.rolls_back();
     if !rolls_back {
         // `requested_at` permits the Job to leave out the chains that exist at that time. Without
-        // it, the Job refuses a rollback even if this machine cannot read the bucket to do so.
+        // it, the Job itself refuses a rollback, which matters if this machine cannot read the
+        // bucket.
         recovery.requested_at = None;
     }
 
@@ -292,6 +300,7 @@ async fn restore_with(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<
     let inspection = inspect(&reader, &recovery, &spec, request, &resubmit).await;
     let needed = needed_bytes(args, &spec, inspection, recorded_size).map_err(failed)?;
 
+    // If the needed bytes are unknown, they count as 0 below, so any given size passes.
     let inherited_size = like.as_ref().map(|cluster| cluster.spec.storage.size.clone());
     let size = args.storage_size.clone().or(inherited_size);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
@@ -316,7 +325,8 @@ struct Source {
 
 /// Selects the backup, and the cluster whose settings the new one inherits.
 async fn find_source(scope: &Scope, args: &Restore, pods: &mut Pods) -> Result<Source, Error> {
-    // A CretoBackup is needed only if neither a flag nor the cluster --like names the chain.
+    // A CretoBackup is needed only if the chain's ID comes neither from a flag nor from the cluster
+    // that --like names.
     let archived_chain = archiving_chain(scope, args).await;
     let backup = match (args.named_chain(), &archived_chain) {
         (None, None) => Some(verified(scope, args, pods).await?),
@@ -389,8 +399,10 @@ fn needed_bytes(
     }
 }
 
-/// Removes the writers from the default `spec` if the old cluster may have stored only the digests
-/// of the default topic's events. The defaults lack that rule, and would store them in the clear.
+/// Removes the clients that may write from the default `spec`, if the old cluster may have stored
+/// only the digests of the default topic's events. A topic is a label of events, and its
+/// `digestOnly` rule keeps their content out of the ledger. The defaults lack that rule, and would
+/// store them in the clear.
 async fn restrict_default_clients(
     spec: &mut CretoClusterSpec,
     reader: &Reader,
@@ -508,8 +520,9 @@ pub(super) fn secret(
     Ok(Some(Secret { metadata, string_data: Some(variables), ..Secret::default() }))
 }
 
-/// Refuses a restore with --newest if the effective `spec` has no history reader, which would serve
-/// the older records that stay in the bucket.
+/// Refuses a restore with --newest if the effective `spec` has no history reader. With that flag
+/// the nodes get only the newest records, and the history reader is the pod that serves the older
+/// ones from the bucket.
 pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     let recovery = spec.bootstrap.as_ref().map(|bootstrap| &bootstrap.recovery);
     let source = recovery
@@ -630,6 +643,7 @@ pub(super) fn recovery(
     status: Option<CretoBackupStatus>,
     current: Option<&Destination>,
 ) -> Result<Recovery, Error> {
+    // Without a CretoBackup, the flags stand in for its status.
     let status = status.unwrap_or_else(|| CretoBackupStatus {
         id: Some(args.from.clone()),
         chain_id: args.named_chain(),
@@ -637,6 +651,8 @@ pub(super) fn recovery(
         ..CretoBackupStatus::default()
     });
 
+    // `source` is the destination that the CretoBackup has recorded, with the current credentials
+    // if the cluster still uses that location. `place` is only the bucket's URL.
     let Some(destination) = args.location.destination().or_else(|| status.source(current)) else {
         let reason = match (status.place, current) {
             (Some(location), Some(current)) => format!(
@@ -689,7 +705,8 @@ fn with_defaults(recovery: Recovery) -> Result<CretoClusterSpec, Error> {
     serde_json::from_value(spec).map_err(|error| Error::NoSettings(error.to_string()))
 }
 
-/// Returns the settings of `like` for a copy that runs beside it.
+/// Returns the settings of `like` for a copy that runs beside it. It lacks those that act outside
+/// the namespace, such as the Service's.
 pub(super) fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = continued_in_place(like, recovery);
     super::copy::detach(&mut spec);
@@ -710,7 +727,8 @@ pub(super) fn continued_in_place(like: &CretoCluster, recovery: Recovery) -> Cre
         spec.replicas = 4;
     }
 
-    // The new validators have new keys.
+    // The new validators have new keys, so a pending request to rotate keys is dropped. Only the
+    // schedule stays.
     let schedule = spec.keys.rotation.schedule.take();
     spec.keys.rotation = Rotation { schedule, ..Rotation::default() };
     spec

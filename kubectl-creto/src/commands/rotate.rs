@@ -1,5 +1,9 @@
 //! `kubectl creto rotate`: requests new signing keys for validators by setting
 //! `spec.keys.rotation`. The operator then replaces the keys one at a time.
+//!
+//! A validator is a node that signs votes on the ledger's records. The request is a time,
+//! `requestedAt`, and optionally a list of pods. Once that time has come, the operator replaces
+//! each key of those pods that is older.
 
 use super::{WriteOptions, ownership::disown, status_of, warn_if_paused};
 use crate::{
@@ -34,6 +38,8 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
     let cluster = cluster?;
     if let Some(pod) = &args.pod {
         let mut members = cluster.status.iter().flat_map(|status| &status.members);
+        // The status also lists validators that other CretoClusters run. `owner_of` returns the
+        // name of the CretoCluster, such as `prod` for `prod-0`.
         if owner_of(pod) != args.name || !members.any(|member| member.name == *pod) {
             let pod = pod.clone();
             let namespace = scope.namespace.clone();
@@ -48,7 +54,8 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
         eprintln!("warning: this replaces the rotation that was requested for {}", planned.0);
     }
 
-    // The new request replaces the old one, so it includes the pods that are still waiting.
+    // The new request replaces the old one, so it includes the pods whose keys that one has not
+    // replaced yet. `None` removes the list, which selects all validators.
     let pods = args.pod.as_ref().map(|pod| {
         let mut pods = keys_to_rotate(&cluster, now);
         pods.retain(|waiting| waiting != pod);
@@ -58,7 +65,8 @@ pub async fn rotate(scope: &Scope, args: &Rotate) -> Result<(), Error> {
 
     let rotation = json!({ "requestedAt": Time(now), "pods": pods });
     let patch = Patch::Merge(json!({ "spec": { "keys": { "rotation": rotation } } }));
-    // An older CRD would drop the names of pods, and all keys would be replaced.
+    // An older CRD would silently drop the names of pods, and all keys would be replaced. Strict
+    // validation makes that an error.
     let parameters = args.write_options.patch().validation_strict();
     let api = scope.api::<CretoCluster>();
     let patched = api.patch(&args.name, &parameters, &patch);

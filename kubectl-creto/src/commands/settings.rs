@@ -2,14 +2,17 @@
 //!
 //! A recovery file holds a cluster's spec and Secrets as of the day when it was saved. The client
 //! list names the clients that the gateway admits, and is authenticated with the seed, a Secret in
-//! that file. Its revision rises with each change. Callers are those clients, and the ones in the
-//! user's own tokens file.
+//! that file. The gateway is the Deployment that serves the ledger's API. The list's revision rises
+//! with each change. Callers are the clients in that list, and the ones in the tokens file, a
+//! Secret in which the user can list further ones. Each restore starts a new chain of records, and
+//! the bucket has a client list for each chain.
 //!
 //! A topic with a `digestOnly` rule stores only the digests of its events, so a restore
 //! that lost the rule would store them in the clear.
 //!
-//! The newest client list in the bucket carries the spec and the Secrets that were in force with
-//! it. They replace those of the file, apart from what leads to the bucket: whoever can write there
+//! The newest client list in the bucket carries the settings, encrypted with the seed: the spec and
+//! the Secrets that were in force with it. A list of release 0.9 or earlier has no settings. The
+//! settings replace those of the file, apart from what leads to the bucket: whoever can write there
 //! must not redirect the backups, and the stored credentials may be the reason for the restore.
 //!
 //! Invariant: no client is admitted without the rules of its topics.
@@ -62,6 +65,7 @@ impl StoredClients {
         let api = lost.effective(name).api;
         let was_open = api.as_ref().is_none_or(|api| api.admits_anonymous());
         let was_plain = api.as_ref().is_none_or(|api| api.tls.is_none());
+        // A manifest that says nothing about tokens or TLS gets the defaults, which require both.
         let cuts_off_writers = (was_open && Undecided::Tokens.is_unstated(waiting))
             || (was_plain && Undecided::Tls.is_unstated(waiting));
         cuts_off_writers.then(|| {
@@ -142,6 +146,8 @@ fn apply(
 
     // With --keep-secrets, the namespace may have another seed than the file.
     let seed = value(&[kept, &file.secrets].concat(), &seed_name, SEED_KEY).to_vec();
+    // This is the list that is known without the bucket: the live one if the seed verifies it, or
+    // else the file's.
     let saved = client_list(kept, &file.secrets, &file.name).map_err(failed)?;
     let newest = match newest_list(saved.clone(), lists, &seed) {
         Ok(newest) => newest,
@@ -152,6 +158,8 @@ fn apply(
         Err(reason) => return Err(unusable(&reason)),
     };
 
+    // The stored settings overwrite the spec. With --clients-from-file, the file's callers are put
+    // back afterwards, so they are remembered here.
     let callers_of_file = file.spec.api.clone();
     if let Some(encrypted) = &newest.settings {
         let settings = StoredSettings::decrypt(encrypted, &seed)
@@ -181,6 +189,9 @@ fn apply(
 }
 
 /// Handles the file of a ledger that had no tokens when the file was saved, and so had no seed.
+///
+/// The bucket's lists can then be neither verified nor decrypted. Their readable fields serve only
+/// to refuse a restore that would admit everybody, or drop a `digestOnly` rule.
 fn without_seed(
     file: &RecoveryFile,
     lists: &[String],
@@ -294,9 +305,11 @@ fn apply_clients(spec: &mut CretoClusterSpec, list: &ClientList, saved: &ClientL
 
     let Some(api) = &mut spec.api else { return };
     // Without a tokens file, even an empty list is stated, because that keeps the gateway closed.
+    // An absent list would get the default clients.
     let has_only_tokens_file = clients.is_empty() && list.tokens_file.is_some();
     api.clients = if has_only_tokens_file { None } else { Some(clients) };
     api.tokens = list.tokens_file.as_ref().map(|_| {
+        // `apply_tokens_file` replaces the empty name with a default one.
         let default = GatewayTokens { secret_name: String::new(), key: "tokens.toml".into() };
         api.tokens.take().unwrap_or(default)
     });
@@ -307,13 +320,17 @@ pub(super) fn submits(client: &ApiClient) -> bool {
     client.roles.iter().any(|role| role == "submit")
 }
 
-/// Returns `client` with the `known` topics and those that it could write `before`, if any remain.
+/// Returns `client` limited to the topics whose rules the file knows, or `None` if that leaves it
+/// none. `before` is the same client in the file's list, if it could write then.
+///
+/// A named topic stays if it is among the `known` ones. A prefix of topics stays only if `before`
+/// had it too. A client without `topics` may write to all, so it falls back to those of `before`.
 fn with_known_topics(
     client: &ApiClient,
     before: Option<&ApiClient>,
     known: &[String],
 ) -> Option<ApiClient> {
-    // A reader stores no event, and a writer without a list of topics gains none.
+    // A reader stores no event, and a writer that could already write to all topics gains none.
     let could_write_all_topics = before.is_some_and(|before| before.topics.is_none());
     if !submits(client) || could_write_all_topics {
         return Some(client.clone());
@@ -366,7 +383,8 @@ fn describe_clients(file: &RecoveryFile) {
     }
 }
 
-/// Returns false if the lists of `chain` show that `topic` stored its events in the clear.
+/// Returns false if the lists of `chain` show that `topic` stored its events in the clear. In any
+/// doubt, as when they cannot be read, it returns true.
 pub(super) async fn may_be_digest_only(reader: &Reader, chain: Hash, topic: &str) -> bool {
     let Ok(lists) = read_lists(reader, &[chain]).await else { return true };
     // Only a list with settings names the digest-only topics.

@@ -4,6 +4,11 @@
 //! `kubectl creto recovery-file` writes it, and `restore --recovery-file` reads it. It holds the
 //! spec, the objects that the spec refers to, the genesis (the signed document that founds the
 //! chain) and the admin key (which signs changes of the validators).
+//!
+//! Among those objects are the backup key, which encrypts the backups in the bucket, the client
+//! list, which names the clients of the ledger's API, and the seed, the Secret from which their
+//! tokens are derived. After saving, the plugin puts digests of the file's content into an
+//! annotation of the CretoCluster. The operator compares them to report an outdated file.
 
 mod save;
 
@@ -43,6 +48,7 @@ use std::{
     path::Path,
 };
 
+/// The environment variable with the passphrase.
 const PASSPHRASE: &str = "CRETO_RECOVERY_PASSPHRASE";
 /// The version that is written.
 const VERSION: u32 = 2;
@@ -176,14 +182,19 @@ impl RecoveryFile {
         let manifest = Manifest::of(&cluster);
         let CretoCluster { spec, status, .. } = cluster;
         let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
-        // An operator that records safeguards in the status also creates the seed and the client
-        // list for every cluster.
+        // `status.safeguards` records the protective settings in force. Here it only shows the
+        // operator's age: one that writes it also creates the seed and the client list for every
+        // cluster.
         let has_safeguards = status.as_ref().is_some_and(|status| status.safeguards.is_some());
         let chain_id = status.and_then(|status| status.chain_id);
         let chain_id = chain_id
             .ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
 
+        // These are the Secrets and ConfigMaps that the spec names or implies, apart from the
+        // client list, which is added below.
         let references = References::of(&name, &spec);
+        // The history reader, the pod that serves old records from the bucket, may have a
+        // ServiceAccount of its own.
         let history = backup.continuous.as_ref().and_then(|continuous| continuous.history.as_ref());
         let reader = history.and_then(|history| history.service_account_name.clone());
         let service_account_names =
@@ -207,7 +218,9 @@ impl RecoveryFile {
             version: VERSION,
             namespace: scope.namespace.clone(),
             chain_id,
-            // A generated backup key that waits for this file is saved as the key in use.
+            // The operator uses a backup key that it has generated only once a recovery file has
+            // it. Until then the Secret holds it under another name. It is saved as the key in use,
+            // which it is about to become.
             secrets: named.iter().map(with_next_key).collect(),
             config_maps: fetch(scope, references.config_maps).await?,
             service_accounts: fetch(scope, BTreeSet::from_iter(service_account_names)).await?,
@@ -310,7 +323,8 @@ fn write(path: &Path, content: &[u8], replace: bool) -> io::Result<()> {
     file.write_all(content)?;
     file.as_file().sync_all()?;
     if replace { file.persist(path) } else { file.persist_noclobber(path) }?;
-    // Some file systems cannot sync a directory, and a drop box cannot be opened for reading.
+    // Some file systems cannot sync a directory, and a write-only directory cannot be opened for
+    // that. The file is written all the same.
     sync_directory(&directory).or_else(|error| match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
         _ => Err(error),
@@ -357,6 +371,7 @@ pub fn new_passphrase() -> Result<SecretString, Error> {
 
 impl RecoveryFile {
     /// Writes the file, and only then records what it holds on the CretoCluster with this `uid`.
+    /// That order matters, because the annotation lets the operator use a generated backup key.
     pub async fn store(
         &self,
         scope: &Scope,

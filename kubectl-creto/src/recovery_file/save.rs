@@ -1,8 +1,10 @@
 //! `kubectl creto recovery-file`: waits for the keys of a new ledger, saves them, and waits until
 //! that ledger accepts writes.
 //!
-//! A new ledger whose backup key the operator generates refuses writes until a recovery file has
-//! that key. Saving the file annotates the CretoCluster, and the operator then opens the ledger.
+//! A recovery file is a copy of a cluster's spec and Secrets, encrypted with a passphrase, from
+//! which the cluster can be restored together with its bucket. A new ledger whose backup key the
+//! operator generates refuses writes until a recovery file has that key. Saving the file annotates
+//! the CretoCluster, and the operator then opens the ledger.
 
 use super::{RecoveryFile, failed, new_passphrase};
 use crate::{
@@ -55,6 +57,7 @@ pub async fn save(scope: &Scope, args: &Save) -> Result<String, Error> {
     let passphrase = new_passphrase()?;
 
     let cluster = wait(scope, name, async |cluster| missing_keys(scope, cluster).await).await?;
+    // The safeguards are the operator's record of the protections in force, such as this refusal.
     let was_refusing_writes = !resolve(&cluster).safeguards.accepts_writes;
     let uid = cluster.uid();
     let file = RecoveryFile::collect(scope, cluster).await?;
@@ -107,6 +110,7 @@ fn needs_a_person(cluster: &CretoCluster) -> Option<String> {
     let status = cluster.status.as_ref()?;
     let progressing = condition(status, kind::PROGRESSING)?;
     let is_stalled = condition(status, kind::STALLED).is_some_and(|found| found.status == "True");
+    // A standby only watches another region's bucket, and starts no ledger until a restore.
     let is_stopped = cluster.spec.paused || progressing.reason == "Standby";
     // A condition about an older spec may report a problem that the user has just corrected.
     let is_current = progressing.observed_generation == cluster.metadata.generation;
@@ -124,7 +128,8 @@ async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<St
             None => "the validators to start".to_owned(),
         }));
     };
-    // An operator that records no safeguards is an older one, and may never create these Secrets.
+    // An operator that writes no `status.safeguards` is an older one, and may never create these
+    // Secrets.
     if status.safeguards.is_none() {
         return Ok(None);
     }
@@ -132,6 +137,9 @@ async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<St
     let name = cluster.name_any();
     let resolved = resolve(cluster);
     let tls = resolved.effective.api.as_ref().and_then(|api| api.tls.as_ref());
+    // The operator generates the seed from which the clients' tokens are derived, and the list of
+    // clients. Depending on the spec, it also generates a CA, and a backup key with its key ring,
+    // the Secret for earlier backup keys.
     let mut generated = vec![seed_secret(&name), list_secret(&name)];
     generated.extend(tls.and_then(|tls| tls.ca_secret(&name)));
     if let Some(key) = resolved.generated_key {

@@ -2,6 +2,10 @@
 //!
 //! Invariant: the bundle holds no secret ([`redact`]). It lists whatever could not be read, with
 //! the reason, so that a missing part is not mistaken for a healthy one.
+//!
+//! A `Snapshot` is what the plugin has already read about the cluster. A node is the Creto process
+//! in a pod of the cluster's StatefulSet, and not a Kubernetes Node. `ABOUT` lists the bundle's
+//! files.
 
 mod redact;
 
@@ -106,6 +110,8 @@ fn tail(text: &str, max_bytes: usize) -> &str {
         return text;
     }
     let end = text.as_bytes().get(text.len() - max_bytes..).unwrap_or_default();
+    // The cut usually falls inside a line, whose rest is skipped. Without a line break, nothing is
+    // left.
     let line = end.iter().position(|byte| *byte == b'\n').map_or(max_bytes, |at| at + 1);
     text.get(text.len() - max_bytes + line..).unwrap_or_default()
 }

@@ -11,7 +11,8 @@ use serde_json::{Map, Value};
 /// The text in the place of a secret.
 pub const REDACTED: &str = "[removed]";
 
-/// Texts that are secrets by their shape. What the group `keep` holds stays.
+/// Texts that are secrets by their shape. Each match is replaced by the text of its group `keep`,
+/// such as `Bearer `, followed by the placeholder. An empty group keeps nothing.
 const SHAPES: [&str; 5] = [
     // The headers of requests.
     r"(?i)(?P<keep>\b(?:bearer|basic)\s+)[a-z0-9._~+/=-]{8,}",
@@ -104,6 +105,7 @@ impl Redactor {
                 if let Some(annotations) =
                     fields.get_mut("annotations").and_then(Value::as_object_mut)
                 {
+                    // That annotation repeats the whole object as one string, so it is dropped.
                     annotations.remove(LAST_APPLIED);
                     self.named(annotations);
                 }

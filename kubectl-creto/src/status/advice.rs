@@ -5,6 +5,14 @@
 //! unhealthy condition of the CretoCluster. A "Node" is a host of Kubernetes, and a "node" is the
 //! Creto process in a member's pod. A rejection is a request of the operator that the API server
 //! turns down, and that no retry will get through.
+//!
+//! `steps` collects the advice in this order, and `shortlist` then cuts it:
+//!
+//! 1. An inactive operator.
+//! 2. Root causes: lost Nodes, a rejection, and failed members.
+//! 3. The conditions that those causes do not explain, the most severe first.
+//! 4. Waiting and maintenance, only if nothing above needs a person.
+//! 5. As the last resort, replacing a chain (the replicated log) that has too few validators left.
 
 use super::{Freshness, Member, PodFailure, StatusReport, Wait, condition, member::stuck};
 use crate::{
@@ -442,6 +450,9 @@ fn about_chain_state(snapshot: &Snapshot, report: &StatusReport, member: &Member
     }
 
     let only_alerts = snapshot.cluster.spec.remediation.lost_volume == LostVolume::Alert;
+    // `state` is the role that the operator reports. An `Isolated` node responds, but lacks peers.
+    // A `Down` one does not run. A `Silent` one runs unready and an `Unreachable` one ready, and
+    // neither responds to the operator.
     Some(match &*member.state {
         "Isolated" => Step::new(
             format!("kubectl get networkpolicies{flags}"),
@@ -453,8 +464,9 @@ fn about_chain_state(snapshot: &Snapshot, report: &StatusReport, member: &Member
                 "{pod} does not respond to the operator; the last lines of its log may say why"
             ),
         ),
-        // The volume is an older copy, or has another key or chain. Unless the policy is `Alert`,
-        // the operator replaces such a validator by itself.
+        // The volume is an older copy, or has another key or chain. Unless
+        // `spec.remediation.lostVolume` is `Alert`, the operator replaces such a validator by
+        // itself.
         "Stale" | "Foreign" if only_alerts => Step::new(
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p \
@@ -476,6 +488,7 @@ fn about_reason(snapshot: &Snapshot, report: &StatusReport, reason: &str) -> Opt
     let has_several_owners = snapshot.cluster.spec.owners().is_some();
     let superseded =
         snapshot.cluster.status.as_ref().and_then(|status| condition(status, kind::SUPERSEDED));
+    // A chain is superseded once a restore elsewhere has started a chain that continues it.
     let is_superseded = superseded.is_some_and(|condition| condition.status == "True");
     Some(match reason {
         "PausedBySpec" => Step::new(
@@ -736,6 +749,8 @@ fn upkeep(snapshot: &Snapshot, report: &StatusReport) -> Option<Step> {
         ));
     }
 
+    // The protocol version fixes the chain's rules and formats. The operator reports
+    // `ProtocolPending` if the validators support a higher one than the chain runs.
     let progressing = status.and_then(|status| condition(status, "Progressing"));
     let can_raise_protocol = progressing.is_some_and(|found| found.reason == "ProtocolPending");
     let days_until_full = status.and_then(|status| status.storage.as_ref()?.days_until_full);
@@ -750,7 +765,8 @@ fn upkeep(snapshot: &Snapshot, report: &StatusReport) -> Option<Step> {
 
     let supported =
         snapshot.node_statuses.values().flatten().filter_map(|node| node.protocol).min();
-    // A version above the default changes the quorum, so it is never suggested.
+    // `supported` is the highest version that all responding nodes speak. A version above the
+    // default changes the size of the quorum, so it is never suggested.
     let supported = supported.map(|newest| newest.min(cretoai_types::DEFAULT_PROTOCOL));
     if let Some(protocol) = supported
         && can_raise_protocol

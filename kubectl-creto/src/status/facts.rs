@@ -2,6 +2,10 @@
 //!
 //! Each is one sentence, derived from the snapshot and the operator's status. A sequence is the
 //! number of a record in the ledger, and the archive is the copy of the records in the bucket.
+//!
+//! The snapshot is what the plugin has read from the API server and the nodes. A validator is a
+//! node that votes on the records, with a signing key of its own. Each function returns the text
+//! after its line's label, such as `volumes: 4 of 10Gi` for Storage.
 
 use super::{MAX_LEASE_AGE, ago, condition};
 use crate::snapshot::Snapshot;
@@ -52,6 +56,10 @@ pub(super) fn backup(snapshot: &Snapshot, status: &CretoClusterStatus) -> String
 }
 
 /// Describes the expired records that the bucket has not yet deleted for good.
+///
+/// They stay in the trash, a directory of the bucket, for a delay that ends at `until`. If they
+/// stay longer, `kept_by` names the reason: the store's own retention policy, a hold that somebody
+/// has placed on them, or the cluster's settings.
 fn trash(TrashStatus { records, since, until, kept_by }: &TrashStatus) -> String {
     let end = match (until, kept_by.as_deref()) {
         (Some(until), _) => format!("and are deleted for good from {} on", until.0),
@@ -70,6 +78,9 @@ pub(super) fn storage(snapshot: &Snapshot, forecast: Option<&StorageStatus>) -> 
     let fullest = snapshot.used_bytes.iter().max();
     parts.extend(fullest.map(|bytes| format!("{} used on the fullest", size(*bytes))));
 
+    // The numbers only change their types here, so that `Forecast` can word them.
+    // `conversion_percent` is the progress of converting older records to the current storage
+    // format.
     let StorageStatus { growth_bytes_per_day, days_until_full, conversion_percent } =
         forecast.cloned().unwrap_or_default();
     let forecast = Forecast {
@@ -183,6 +194,7 @@ pub(super) fn operator(snapshot: &Snapshot) -> String {
 /// Names the validators' releases if one is older than the operator's. A tenant may not see the
 /// operator, and gets a comparison with this plugin.
 pub(super) fn older_release(snapshot: &Snapshot, status: &CretoClusterStatus) -> Option<String> {
+    // This turns `v0.9.1-rc1` into the numbers 0, 9 and 1, which compare in that order.
     let numbers = |version: &str| -> Option<Vec<u64>> {
         let release = version.trim().trim_start_matches('v').split(['-', '+', '_']).next()?;
         release.split('.').map(|number| number.parse().ok()).collect()
@@ -192,6 +204,7 @@ pub(super) fn older_release(snapshot: &Snapshot, status: &CretoClusterStatus) ->
         _ => ("this plugin", env!("CARGO_PKG_VERSION")),
     };
 
+    // The status lists the releases with commas if the validators run several.
     let running = status.version.as_ref()?;
     let oldest_running = running.split(',').filter_map(numbers).min()?;
     if oldest_running >= numbers(newest)? {

@@ -3,6 +3,11 @@
 //! A member is a validator (a node that votes on the chain), or a pod that is to become one. Its
 //! row merges three sources, in this order: the pod's failure as Kubernetes reports it, the
 //! operator's status while that is fresh, and the node's own status.
+//!
+//! The operator's status is fresh while an operator is active. `AgreedFacts` is what enough nodes
+//! report alike that one of them must be honest: the head, which is the chain's newest record, and
+//! the term, which names the leader. The leader is the validator that proposes the next records,
+//! and a view is its period in office. A quorum is the number of votes that a decision needs.
 
 use super::{AgreedFacts, ago, is_voting, saturating_i64};
 use crate::snapshot::Snapshot;
@@ -210,6 +215,7 @@ fn member(
     let pod = snapshot.pods.as_ref().ok().and_then(|pods| pods.get(name));
 
     let failure = member_failure(name, snapshot);
+    // A member takes part if it votes. The operator reports such a member as `Validator`.
     let (state, takes_part) = match (&failure, current, node_status) {
         (Some(failure), ..) => (failure.label().to_owned(), false),
         (None, Some(current), _) => (current.role.clone(), current.role == "Validator"),
@@ -217,7 +223,8 @@ fn member(
         (None, None, None) => ("Unknown".to_owned(), false),
     };
 
-    // A sequence is the number of a record, and the head is the chain's newest record.
+    // A sequence is the number of a record. The lag is measured from the newer of the nodes' head
+    // and the operator's. For a node that does not respond, the operator's own figure is used.
     let head =
         agreed_facts.head.as_ref().map(|head| saturating_i64(head.sequence)).max(status.sequence);
     let lag = match (head, node_status) {
@@ -267,8 +274,9 @@ fn member(
 /// Returns why the member `name` does not run. Returns `None` also if the pods could not be read.
 fn member_failure(name: &str, snapshot: &Snapshot) -> Option<PodFailure> {
     let pods = snapshot.pods.as_ref().ok()?;
-    // A missing pod is a failure only if this CretoCluster runs the member. Another owner's member
-    // has no pod here.
+    // A missing pod is a failure only if this CretoCluster runs the member. A chain can have
+    // members that other organizations run, which have no pod here. `owner_of` returns the name of
+    // the CretoCluster, such as `prod` for `prod-0`.
     let is_ours = owner_of(name) == snapshot.cluster.name_any();
     match pods.get(name) {
         Some(pod) => failure(pod),

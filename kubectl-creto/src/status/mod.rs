@@ -8,6 +8,10 @@
 //! operator is active. Otherwise the nodes' statuses count, and the report lists what is unknown,
 //! and since when. A node may lie, so a fact about the chain needs `w` nodes that agree on it:
 //! enough that one of them is honest.
+//!
+//! A sequence is the number of a record, and the head is the newest record. A validator
+//! participates if it votes now. `ready` of the report is about the whole chain, while `ready` of a
+//! node means that this node has caught up and reaches a quorum.
 
 mod advice;
 mod facts;
@@ -292,9 +296,12 @@ fn agreed_facts(snapshot: &Snapshot, status: &CretoClusterStatus) -> AgreedFacts
 
     let self_reports: BTreeMap<NodeId, SelfReport> =
         nodes.iter().map(|(id, node)| (*id, from_status(node))).collect();
+    // `agree` compares the reports, and yields the newest record and the term that `w` of them
+    // share.
     let agreement = agree(&self_reports.iter().map(|(id, report)| (*id, report)).collect(), w);
 
-    // At least one of w nodes is honest, so the chain has reached a time that all w have reached.
+    // Each node reports the time of its newest record, and `believed` returns the highest time that
+    // `w` of them have reached. At least one of those is honest, so the chain has reached it.
     let decided_at = believed(nodes.values().map(|node| node.time_ms), w)
         .and_then(|time| Timestamp::from_millisecond(saturating_i64(time)).ok());
     let ready_count = nodes.values().filter(|node| is_voting(node)).count();
@@ -378,6 +385,7 @@ fn quorum_counts(
     // A member that is suspected of violating the protocol may stop at any moment.
     let suspected = i32::try_from(status.suspected.len()).unwrap_or(i32::MAX);
     let may_fail = match participating {
+        // For example, with 4 participating, none suspected and 3 required, 1 more may fail.
         Some(count) if status.bootstrapped => {
             Some(count.saturating_sub(suspected).saturating_sub(quorum.required).max(0))
         }
@@ -392,7 +400,8 @@ fn quorum_counts(
 fn headline_from_operator(status: &CretoClusterStatus) -> (&'static str, String) {
     let is_hibernated =
         condition(status, "Hibernated").is_some_and(|hibernated| hibernated.status == "True");
-    // A standby and a hibernated cluster take no writes, even if there is no condition Ready.
+    // A standby only watches another region's bucket, and a hibernated cluster has stopped its
+    // pods. They take no writes, even if there is no condition Ready.
     let fallback = if status.standby.is_some() || is_hibernated { "False" } else { "Unknown" };
     let ready = condition(status, "Ready").map_or(fallback, |ready| match &*ready.status {
         "True" => "True",

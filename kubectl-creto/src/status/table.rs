@@ -1,4 +1,9 @@
 //! Renders a status report as text: one screen for a cluster, or one line each for several.
+//!
+//! The page has a headline, a line for each fact, a table of the validators, the unhealthy
+//! conditions (`waits`), what is not known, and the next steps. Validators are the nodes that vote
+//! on the chain, the replicated log. One participates if it votes now. A record is finalized once a
+//! quorum of them has voted for it.
 
 use super::{StatusReport, ago};
 use cretoai_crds::conditions::Severity;
@@ -70,6 +75,7 @@ pub fn page(report: &StatusReport, now: Timestamp, colour: bool) -> String {
     line(columns(&facts));
     line(columns(&members(report, now)));
 
+    // `Progress` is the severity of a problem that is expected to pass without help.
     let (transient, others): (Vec<_>, Vec<_>) =
         report.waits.iter().partition(|wait| wait.severity == Severity::Progress);
     for (heading, waits) in [("Waiting or failing:", others), ("In progress:", transient)] {
@@ -150,7 +156,8 @@ fn chain(report: &StatusReport, now: Timestamp) -> String {
     phrase
 }
 
-/// Returns the rows of the table of validators, with its header.
+/// Returns the rows of the table of validators, with its header. LAG is the number of records by
+/// which a node is behind, and KEY is the age of its signing key.
 fn members(report: &StatusReport, now: Timestamp) -> Vec<Vec<String>> {
     let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".into());
     let mut rows = vec![row(["POD", "HOST", "STATE", "LAG", "VERSION", "KEY", "RESTARTS", "NOTE"])];

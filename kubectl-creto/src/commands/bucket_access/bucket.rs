@@ -1,5 +1,10 @@
 //! Reads a destination's bucket from this machine, so that a restore is checked before anything is
 //! created. The restore itself runs in the cluster and verifies everything again.
+//!
+//! A destination is the part of a spec that names a bucket and the Secrets for it. The bucket has
+//! one directory for each chain, which is opened as a `Repository`. A ledger has several chains
+//! once it has been restored, because each restore starts a new one. The backup key encrypts the
+//! objects. An increment is a batch of records that was uploaded between backups.
 
 use cretoai_bucket::{
     BackupError,
@@ -21,7 +26,8 @@ use kube::ResourceExt;
 use std::{collections::BTreeMap, fmt::Write, time::Duration};
 use tempfile::NamedTempFile;
 
-/// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
+/// The retry period and response timeout. It is short, because the endpoint may be reachable only
+/// inside the cluster, and a failed attempt then leads to the proxy pod.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The prefixes of the environment variables from which the object stores take credentials, such as
@@ -49,7 +55,7 @@ pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> 
 pub struct Reader {
     bucket: Bucket,
     variables: BTreeMap<String, String>,
-    /// The file that `bucket.ca` names.
+    /// The file that `bucket.ca` names. It is held here because dropping it deletes it.
     _ca: Option<NamedTempFile>,
 }
 
@@ -112,6 +118,7 @@ impl Reader {
             region: s3.map_or("us-east-1", |s3| &s3.region).to_owned(),
             ca: ca.as_ref().map(|file| file.path().into()),
             virtual_hosted: s3.is_some_and(|s3| s3.virtual_hosted),
+            // A KMS key is needed only for writing.
             kms_key: None,
             access_key_id: variables.remove("AWS_ACCESS_KEY_ID").unwrap_or_default(),
             secret_access_key: variables.remove("AWS_SECRET_ACCESS_KEY").unwrap_or_default(),
@@ -132,9 +139,11 @@ impl Reader {
     /// Makes the reader use the proxy pod, if there is a `route`.
     pub fn through(mut self, route: Option<&Route>) -> Self {
         let Some(Route { url, token }) = route else { return self };
+        // The route ends at a local port, which must not be reached through an HTTP proxy.
         self.variables.retain(|name, _| !name.to_uppercase().ends_with("_PROXY"));
 
-        // The pod presents any store as S3, and uses its own credentials.
+        // The pod presents any store as S3, and uses its own credentials. So the bucket's URL is
+        // cut down to its bare name, and the token takes the place of both S3 credentials.
         let name = self.bucket.bucket.rsplit('/').next().unwrap_or_default().to_owned();
         self.bucket = Bucket {
             bucket: name,
@@ -185,11 +194,14 @@ impl Reader {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
 
+            // A backup is continued only by increments under its own backup key. So they are listed
+            // again whenever the key differs from that of the previous backup.
             let mut key = None;
             let mut increments = repository.increments().list_with_key(None).await?;
             for backup in
                 repository.backups().list().await?.into_iter().filter(|backup| backup.verified)
             {
+                // The manifest defines a backup, so one without a readable manifest is not offered.
                 let Ok(manifest) = backup.manifest else { continue };
                 if manifest.key != key {
                     key = manifest.key;

@@ -2,6 +2,10 @@
 //!
 //! It runs `cretoai-backup proxy` with the identity, the settings and the placement that the
 //! restore's Job will have. It gets no backup key: this machine decrypts and verifies the objects.
+//!
+//! A destination is the part of a spec that names a bucket and the credentials for it. The proxy is
+//! also called the relay. Its program, `cretoai-backup`, is part of the image of the Creto nodes.
+//! This machine reaches it by port forwarding, with a random token.
 
 use super::temporary_pod;
 use crate::{
@@ -46,6 +50,7 @@ pub(in crate::commands) fn manifest(
     let mut pod = base_pod(spec, image);
 
     let container = &mut pod["spec"]["containers"][0];
+    // The manifest has only the token's hash, so reading the Pod gives no access to the bucket.
     let hash = Hash::of_bytes(token.as_bytes());
     container["command"] = json!(["/usr/bin/cretoai-backup"]);
     container["args"] =
@@ -85,7 +90,8 @@ fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
         Vec::from_iter(set.map(|(name, value)| json!({ "name": name, "value": value })));
 
     if let Some(secret) = store.credentials_secret {
-        // Without the Secret, the pod fails at once instead of waiting for it.
+        // Each reference is optional, so that a pod without the Secret fails at once instead of
+        // waiting for it.
         variables.extend(destination.credential_keys().iter().map(|(key, _)| {
             let source = json!({ "name": secret, "key": key, "optional": true });
             json!({ "name": key, "valueFrom": { "secretKeyRef": source } })
@@ -102,8 +108,10 @@ fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
 
 /// Returns the images to try, in order, until one has the proxy. `named` is that of --relay-image.
 ///
-/// An older script may name the operator's image, and a cluster may run a release without the
-/// proxy. The last resort is therefore this release's node image in the same registry.
+/// They are `named`, the operator's default image for nodes, and `spec.image`. None of them need
+/// have the proxy: an older script may pass the operator's own image as --relay-image, and a
+/// cluster may run a release without the proxy. The last resort is therefore this release's node
+/// image in the same registry.
 pub(in crate::commands) async fn images(
     scope: &Scope,
     spec: &CretoClusterSpec,
@@ -128,8 +136,8 @@ pub(in crate::commands) async fn images(
     images
 }
 
-/// Returns the operator's default image of nodes. Anybody can label a pod, so the candidates have
-/// to agree.
+/// Returns the operator's default image of nodes. Anybody can give a pod the operator's label, so
+/// this fails unless all such pods name the same image.
 async fn default_image(scope: &Scope) -> Result<String, Error> {
     let api = Api::<Pod>::all(scope.client.clone());
     let selector = ListParams::default().labels(OPERATOR);

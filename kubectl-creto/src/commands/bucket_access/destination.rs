@@ -1,5 +1,9 @@
 //! The flags of `kubectl creto restore` that name a backup's bucket when no resource records it any
 //! more, and their conversion into the `Destination` of a CretoCluster.
+//!
+//! A `Destination` has exactly one of `s3`, `gcs` and `azure`. The identity is how a pod
+//! authenticates to that store: with a Secret, a ServiceAccount or the cloud's metadata service.
+//! The encryption key is separate from it, and decrypts the backups.
 
 use cretoai_args::bucket_url::{BucketUrl, Store};
 use cretoai_crds::{Access, Azure, Destination, Gcs, S3};
@@ -69,7 +73,8 @@ fn bucket(url: &str) -> Result<Destination, String> {
             let container = bucket;
             destination.azure = Some(Azure { account, container, access: access(prefix) });
         }
-        // A pod has neither this machine's directories nor its variables.
+        // The restore runs in a pod, which can neither read a directory of this machine nor take
+        // the Azure account from this machine's environment.
         Store::Azure { account: None } | Store::Directory => {
             let forms = "s3://BUCKET, gs://BUCKET or az://ACCOUNT/CONTAINER";
             return Err(format!("use {forms}, and --endpoint for the server's URL"));
@@ -107,6 +112,8 @@ impl Location {
     }
 
     /// Returns the destination if --bucket is given, with the values of `saved` for missing flags.
+    /// `saved` is usually the destination in a recovery file, the encrypted copy of a cluster's
+    /// spec and Secrets.
     ///
     /// The encryption key is always inherited. The server and the identity are inherited only
     /// within the same kind of store, and the identity only if no flag names one.

@@ -1,9 +1,15 @@
 //! Chooses the bucket that a restore reads, and gets access to it.
 //!
 //! A recovery file, the saved spec and Secrets of a cluster, names the bucket of the lost region,
-//! which may be gone too. So the flags come first, then the destination of a CretoCluster that
-//! waits for the restore if that bucket has the file's chain, and then the file's own. The backup
-//! key always comes from the file, unless a flag names another.
+//! which may be gone too. So the restore reads the first of these:
+//!
+//! 1. The bucket that the flags name.
+//! 2. The backup destination of a waiting CretoCluster, one that exists but has not started a
+//!    chain, if that bucket has the chain (the log of records) that the file names.
+//! 3. The file's own destination.
+//!
+//! The backup key, which decrypts the objects, always comes from the file, unless a flag names
+//! another.
 //!
 //! If this machine cannot read the bucket, a temporary pod in the cluster acts as a proxy.
 
@@ -38,7 +44,8 @@ impl Pods {
     }
 }
 
-/// The flags of a restore that decide how it reaches the bucket.
+/// The flags of a restore that decide how it reaches the bucket. `relay_image` is an image for the
+/// proxy pod.
 pub(in crate::commands) struct ConnectOptions {
     pub(in crate::commands) write_options: WriteOptions,
     pub(in crate::commands) relay_image: Option<String>,
@@ -49,6 +56,9 @@ pub(in crate::commands) struct ConnectOptions {
 }
 
 /// Opens buckets, with the Kubernetes objects that hold their credentials.
+///
+/// The caller puts the objects of a recovery file into the lists. `connect` adds those that it
+/// reads from the namespace, and sets `route`.
 pub(in crate::commands) struct Connector<'a> {
     pub(in crate::commands) scope: &'a Scope,
     options: ConnectOptions,
@@ -108,7 +118,9 @@ impl<'a> Connector<'a> {
                     return Ok((waiting, reader));
                 }
                 Ok(_) => eprintln!("{location} does not have chain {chain}"),
-                // The file's bucket may lack the newest chains, so an outage must not select it.
+                // The file's bucket may lack the newest chains, so an outage of the waiting
+                // cluster's bucket must not select it. Refused access, or a failure at the file's
+                // own location, is only a warning.
                 Err(error) if location != saved.location() && !error.is_forbidden() => {
                     return Err(failed(format!(
                         "cannot tell whether the destination of the waiting CretoCluster has this \
@@ -178,8 +190,9 @@ impl<'a> Connector<'a> {
         Ok(reader.through(self.route.as_ref()))
     }
 
-    /// Turns a failed read into a warning, unless there is a recovery file. Without one, the user
-    /// needs no permission to read Secrets, because the restore's Job checks the bucket too.
+    /// Turns a failed read into a warning, unless there is a recovery file. A restore without a
+    /// recovery file must work for a user who may not read Secrets. It can, because the restore's
+    /// Job checks the bucket too.
     fn if_allowed<K>(&self, read: Result<Option<K>, Error>) -> Result<Option<K>, Error> {
         match read {
             Err(error) if !self.options.has_recovery_file => {
@@ -203,6 +216,8 @@ impl<'a> Connector<'a> {
         tokio::spawn(bucket_pod::forward(listener, self.scope.clone(), pod.clone()));
 
         let route = Route { url, token };
+        // The pod has the credentials, and a listing decrypts nothing, so this reader needs no
+        // Secret.
         let reader = Reader::with(destination, &[], &[]).through(Some(&route));
         tokio::select! {
             listed = reader.chains() => {
@@ -212,8 +227,9 @@ impl<'a> Connector<'a> {
         }
     }
 
-    /// Creates what a pod for `destination` needs, and starts it. Returns a local listener for it,
-    /// the URL of that, and the pod's name.
+    /// Creates the saved Secrets, CA and ServiceAccount that a pod for `destination` needs and the
+    /// namespace lacks, and starts the pod. Returns a local listener for it, the URL of that, and
+    /// the pod's name.
     async fn start_pod(
         &mut self,
         manifest: Value,

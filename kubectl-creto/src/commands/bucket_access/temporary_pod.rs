@@ -1,8 +1,11 @@
 //! Creates, watches and deletes the short-lived pods of commands, such as a bucket proxy or a run
 //! of `cretoai-backup check`.
 //!
-//! The pods have a restricted security context and the cluster's own metadata, so that the
-//! namespace's policies admit them.
+//! The pods have a restricted security context and the labels and annotations of the CretoCluster's
+//! own pods, so that the namespace's policies admit them.
+//!
+//! `start` returns as soon as the container runs, and the caller deletes the pod later. `run` waits
+//! for the container's end, and deletes the pod itself.
 
 use crate::{
     access::{Scope, limited},
@@ -18,12 +21,14 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
+/// The name of a temporary pod's only container.
 pub(in crate::commands) const CONTAINER: &str = "main";
+/// How long the creation of a pod is retried, and how long its container may then take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns a restricted pod with the metadata, resources, node selector and tolerations of the
-/// validators. Its name starts with `prefix`.
+/// validators, which are the pods of the cluster's StatefulSet. Its name starts with `prefix`.
 pub(in crate::commands) fn manifest(
     spec: &CretoClusterSpec,
     prefix: &str,
@@ -72,6 +77,7 @@ pub(in crate::commands) fn manifest(
 pub(in crate::commands) async fn start(scope: &Scope, manifest: Value) -> Result<String, Error> {
     let name = create(scope, manifest).await?;
     let error = match wait_for_start(scope, &name).await {
+        // The container still runs, or has already ended successfully.
         Ok(None | Some(0)) => return Ok(name),
         Ok(Some(code)) => exited(scope, &name, code).await,
         Err(error) => error,
@@ -116,7 +122,8 @@ pub(in crate::commands) async fn run(
         }
     };
 
-    // From here on, an error leaves the pod to its work.
+    // The pod may now be in the middle of a repair, so from here on an error does not delete it.
+    // `wait_for_start` serves as the poll: it returns `None` at once while the container runs.
     eprintln!("follow it with: kubectl logs --namespace {} --follow {name}", scope.namespace);
     let code = loop {
         if let Some(code) = code {

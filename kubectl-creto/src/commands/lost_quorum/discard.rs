@@ -1,5 +1,11 @@
 //! The destructive step of `restore --lost-quorum`: deletes the pods, the volumes and the genesis
 //! ConfigMap of a chain, once the bucket is verified to have its records.
+//!
+//! That command replaces a chain (the log of records) that has too few validators left, with one
+//! that is restored from the bucket. The genesis is the document that started the old chain. Before
+//! this step, the command has recorded the UIDs of the claims that it verified, or that the user
+//! gave up with `--lost`, in an annotation of the CretoCluster. Those are the inspected claims. A
+//! `Replacement` is the annotation that names the old chain.
 
 use super::{
     environment::Environment,
@@ -11,6 +17,7 @@ use cretoai_crds::{CretoCluster, replacement::Replacement};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::time::Duration;
 
+/// How long the old chain's objects may take to disappear.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns true if the deletion of a verified claim has been requested, which nothing can undo.
@@ -40,6 +47,8 @@ impl<E: Environment> Run<'_, E> {
 
             let members = members(&cluster);
             let inspected = inspected_claims(&cluster);
+            // `objects` has all claims of the namespace, so keep only this cluster's. A bound claim
+            // that was not inspected may hold further records, and stops the step.
             for claim in std::mem::take(&mut objects.claims) {
                 let Some(pod) = pod_of(&claim, name, &members) else { continue };
                 check_inspected(&claim, &pod, &inspected, &self.args.lost)?;

@@ -1,5 +1,11 @@
 //! Everything that `restore --lost-quorum` reads or changes outside of its process. The real
 //! implementation is in `kubernetes`, and the tests have one in memory.
+//!
+//! That command replaces a chain (the log of records) whose validators are too few to decide. It
+//! backs up the survivors, proves that the bucket has their records, deletes the chain, and
+//! restores a new one from the bucket. The new chain continues a checkpoint, a state that a quorum
+//! has signed. The records after that are the tail, whose events are resubmitted to the new chain.
+//! The recovery file is an encrypted copy of the cluster's spec and Secrets.
 
 use crate::{error::Error, snapshot::Snapshot};
 use age::secrecy::SecretString;
@@ -35,7 +41,8 @@ pub(super) struct Proof {
     /// The time of the last verified record.
     pub(super) time: Option<Timestamp>,
     /// The first record of a tail, the records after the last checkpoint, if that stays in the
-    /// bucket and is not resubmitted.
+    /// bucket and is not resubmitted. That happens if the admins may have ordered some of its
+    /// events to be hidden.
     pub(super) withheld_from: Option<u64>,
     /// The warnings about the restore that the user has to confirm.
     pub(super) questions: Vec<String>,
@@ -71,9 +78,10 @@ pub(super) trait Environment {
     async fn close_bucket(&self);
     /// Requests a backup of the surviving validators, and waits for the result.
     async fn back_up(&self) -> Result<(), Error>;
-    /// Verifies the records of `chain_id` from `first` on. If the bucket has nothing to restore of
-    /// that chain, and `origin` is given, it verifies that chain up to the restore point instead.
-    /// `first` is [`NO_RECORDS`] if no volume has a record.
+    /// Verifies the records of `chain_id` from `first` on. `origin` names the chain from which
+    /// `chain_id` was itself restored, and the record at which that happened. If it is given, and
+    /// the bucket has nothing to restore of `chain_id`, the origin is verified up to that record
+    /// instead. `first` is [`NO_RECORDS`] if no volume has a record.
     async fn prove(
         &self,
         bucket: &Self::Bucket,
@@ -83,7 +91,8 @@ pub(super) trait Environment {
         first: u64,
     ) -> Result<Proof, Error>;
 
-    /// Prepares the objects that outlive the chain for the next one.
+    /// Prepares the objects that outlive the chain for the next one: the admin key stays usable,
+    /// and the gateway's pods, which still have the old genesis, are deleted.
     async fn prepare_restore(&self) -> Result<(), Error>;
     /// Deletes these objects, in the order of their fields.
     async fn delete(&self, objects: &Objects) -> Result<(), Error>;

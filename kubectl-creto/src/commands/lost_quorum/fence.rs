@@ -3,6 +3,14 @@
 //!
 //! To fence a chain, the operator stops its gateways, which serve the clients, and sets the gateway
 //! that each node accepts to the zero hash, which matches none.
+//!
+//! The command deletes the chain's volumes later, so a write that was acknowledged after their
+//! backup would be lost. A chain is the replicated log, its validators are the nodes that vote on
+//! it, and its genesis is the document that started it. The fence is complete once:
+//!
+//! 1. The operator reports the fence in the condition Ready.
+//! 2. No gateway pod runs.
+//! 3. Each responding validator reports the zero hash.
 
 use super::volumes::{Content, Volume};
 use crate::{snapshot::Snapshot, status::condition};
@@ -46,8 +54,9 @@ pub(super) fn pending_fence_step(snapshot: &Snapshot, volumes: &[Volume]) -> Opt
         _ => is_running(snapshot, pod),
     };
     // Without a genesis, the operator neither fences the chain nor starts a node. So once no pod
-    // runs the chain, the fence counts as complete. An earlier run leaves this state behind if its
-    // annotation was removed during the deletion.
+    // runs the chain, the fence counts as complete. An earlier run of the command leaves this state
+    // behind if the annotation with which it requests the fence was removed while it was deleting
+    // the chain.
     let lacks_genesis = is_unready_for(&snapshot.cluster, "GenesisMissing");
     if lacks_genesis && !pods.iter().any(may_run_chain) {
         return None;
@@ -65,7 +74,8 @@ pub(super) fn pending_fence_step(snapshot: &Snapshot, volumes: &[Volume]) -> Opt
         return Some(format!("the gateway {} has stopped", gateway.name_any()));
     }
 
-    // Each validator has to accept no gateway, unless the user has given it up with --lost.
+    // Each validator has to accept no gateway, unless the user has given it up with --lost. One
+    // that is `Checking` has just started, and is about to vote.
     let nobody = Hash::ZERO.to_string();
     let open = volumes.iter().filter(|volume| volume.content != Content::Lost).find(|volume| {
         snapshot.node_statuses.get(&volume.pod).into_iter().flatten().any(|node| {

@@ -1,7 +1,12 @@
 //! The [`Environment`] in which `restore --lost-quorum` acts on a real cluster and its bucket.
 //!
-//! A restored chain continues its origin, the earlier chain, from a checkpoint. The records after
-//! that are the tail. The admin key signs the genesis, the document that starts a chain.
+//! That command replaces a chain (the log of records) that has too few validators left, with one
+//! that is restored from the bucket. It deletes the old volumes only after a `Proof`: this machine
+//! has downloaded their records from the bucket, and verified them.
+//!
+//! A restored chain continues its origin, the earlier chain, from a checkpoint, which is a state
+//! that a quorum of validators has signed. The records after that checkpoint are the tail. The
+//! admin key signs the genesis, the document that starts a chain.
 
 use super::environment::{Environment, NO_RECORDS, Objects, Proof};
 use crate::{
@@ -100,6 +105,8 @@ impl<'a, R> Kubernetes<'a, R> {
         let chain = chain_id.parse().map_err(|error| invalid(&error))?;
 
         let request = self.args.request(Intent { form: Form::RecoveryFile, ..Intent::default() });
+        // The inspection and the proof both read the backup's newest object, so it is kept in
+        // memory.
         let request = Request { keeps_newest_object: true, ..request };
         let inspection =
             inspect(reader, &recovery, &cluster.spec, request, "kubectl creto resubmit");
@@ -116,7 +123,9 @@ impl<'a, R> Kubernetes<'a, R> {
 
         let preflight = match inspection.contents {
             Some(preflight) => *preflight,
-            // The inspection only warns of a backup that it cannot read.
+            // The inspection only warns of a backup that it cannot read. A proof needs the
+            // contents, so the preflight (the check of the bucket) runs again, and now its failure
+            // is an error.
             None => {
                 let request = Request { id: LATEST.into(), ..Request::default() };
                 let open = async || reader.repository(chain);
@@ -125,7 +134,8 @@ impl<'a, R> Kubernetes<'a, R> {
         };
         let checkpoint = *preflight.records.end();
         let questions = inspection.questions;
-        // A tail is not resubmitted if an erasure order may hide its events.
+        // A tail is not resubmitted if an erasure order, with which the admins withhold entries
+        // from all reads, may hide its events.
         let withholds_tail = preflight.has_tail() && preflight.may_hide_tail;
         let withheld_from = if withholds_tail { Some(checkpoint + 1) } else { None };
 
@@ -158,8 +168,9 @@ impl<'a, R> Kubernetes<'a, R> {
         limited(&format!("deleting Pod {name}"), request).await
     }
 
-    /// Lets the new chain have the generated admin key. If the old chain was adopted, the key names
-    /// an earlier CretoCluster, and the operator would refuse it as a leftover.
+    /// Lets the new chain have the generated admin key. If this CretoCluster took the old chain
+    /// over from a deleted one, the key still names that earlier CretoCluster, and the operator
+    /// would refuse it as a leftover.
     async fn keep_admin_key(&self) -> Result<(), Error> {
         let api = self.scope.api::<Secret>();
         let name = format!("{}-admin-key", self.name);
@@ -181,6 +192,7 @@ async fn has_no_backup(
     chain_id: &str,
     error: &BackupError,
 ) -> Result<bool, Error> {
+    // `Early` means that the backup is older than the chain's first checkpoint.
     if matches!(error, BackupError::Early { .. }) {
         return Ok(true);
     }
@@ -250,9 +262,12 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             may_create_namespace: false,
             ..self.args.connect_options()
         };
+        // The connector adds its proxy pods to this list. It is put back even after a failure, so
+        // that `close_bucket` deletes them.
         let mut relays = self.relays.take();
         let mut connector = Connector::new(self.scope, options, &cluster.spec, &mut relays);
-        // The saved Secrets include the key ring, which older backups may need.
+        // The saved Secrets include the key ring with the earlier backup keys, which older backups
+        // may need.
         connector.secrets = file.secrets;
         let reader = Box::pin(connector.connect(&backup.destination)).await;
         self.relays.set(relays);
@@ -283,6 +298,8 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             Err(error) => error,
         };
 
+        // The chain itself cannot be restored. If that is because it was restored recently and has
+        // no backup yet, its origin takes its place.
         let origin = match origin {
             Some(origin) if has_no_backup(reader, chain_id, &error).await? => origin,
             None if first == NO_RECORDS && has_no_backup(reader, chain_id, &error).await? => {
@@ -297,7 +314,8 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
         eprintln!("chain {chain_id} has no backup yet, so its origin is restored once more");
         let proved = Box::pin(self.prove_chain(reader, cluster, &origin.chain_id, first)).await;
         let (proof, checkpoint) = proved.map_err(failed)?;
-        // Otherwise this would bring back the records that the earlier restore left out on purpose.
+        // The origin's backups have to end where the earlier restore continued them. Otherwise this
+        // would bring back the records that the earlier restore left out on purpose.
         if checkpoint != origin.sequence.unsigned_abs() {
             return Err(failed(format!(
                 "chain {} was restored to sequence {1}, and its backups end at {checkpoint}; \
@@ -306,14 +324,16 @@ impl<R: AsyncFn(&str) -> Result<(), Error>> Environment for Kubernetes<'_, R> {
             )));
         }
 
-        // The origin's tail has other records than those that followed in the lost chain.
+        // The origin's tail has other records than those with the same numbers in the lost chain.
+        // So the proof ends at the checkpoint, and the lost chain's later records count as lost.
         let records = *proof.records.start()..=checkpoint;
         Ok(Proof { records, time: Some(origin.time.0), withheld_from: None, ..proof })
     }
 
     async fn prepare_restore(&self) -> Result<(), Error> {
         self.keep_admin_key().await?;
-        // A gateway that no fence has stopped would go on with the old genesis.
+        // The operator normally stops the gateways, which serve the clients, when the command
+        // begins. One that still runs would go on with the old genesis.
         for pod in self.pods("cretoai-api").await? {
             if pod.metadata.deletion_timestamp.is_none() {
                 delete(self.scope, self.args.write_options, &pod).await?;

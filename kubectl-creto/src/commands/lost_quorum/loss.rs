@@ -1,8 +1,14 @@
 //! Computes and records the loss that `restore --lost-quorum` asks the user to accept: the records
 //! that are known to have been final, and that no restore brings back.
 //!
-//! The volumes alone cannot tell, because a recreated one is empty. For example, the status has
-//! sequence 40, the only volume is lost, and the bucket ends at 3: records 4 to 40 are lost.
+//! That command replaces a chain (the log of records) with one that is restored from the bucket. A
+//! record is final once the validators have decided it, and its number is its sequence. A `Proof`
+//! has the range of records that were verified in the bucket. `Loss` is what comes after that
+//! range, and `Losses` is the stored text about the loss of each replaced chain.
+//!
+//! The volumes alone cannot tell what is lost, because a recreated one is empty. For example, the
+//! status has sequence 40, the only volume is lost, and the bucket ends at 3: records 4 to 40 are
+//! lost.
 
 use super::environment::Proof;
 use crate::{error::Error, recovery_file::failed, snapshot::Snapshot};
@@ -85,6 +91,10 @@ impl fmt::Display for Loss {
 }
 
 /// Describes all that the new chain lacks: a tail that stays in the bucket, and the lost records.
+///
+/// The tail is the records after the last checkpoint, from which the new chain continues. Its
+/// events are normally written into the new chain, but not if an erasure order, with which the
+/// admins withhold entries from all reads, may hide them.
 pub(super) fn describe(proof: &Proof, loss: Option<&Loss>) -> Option<String> {
     let withheld = proof.withheld_from.map(|first| {
         format!(
@@ -102,10 +112,11 @@ pub(super) fn describe(proof: &Proof, loss: Option<&Loss>) -> Option<String> {
 
 /// Returns the highest sequence that the status or any node reports of the chain.
 ///
-/// One report is enough. A Byzantine node can only cause a needless question, while the last one
-/// that knows of a record may be the only witness of its loss.
+/// One report is enough. A node that lies can only cause a needless question, while an honest one
+/// may be the only node left that knows of a lost record.
 pub(super) fn highest_reported(snapshot: &Snapshot) -> u64 {
     let Some(status) = &snapshot.cluster.status else { return 0 };
+    // A `Foreign` member has another key or chain, so its sequence says nothing about this chain.
     let members = status.members.iter().filter(|member| member.role != "Foreign");
     let recorded = members.filter_map(|member| member.sequence).chain(status.sequence);
 

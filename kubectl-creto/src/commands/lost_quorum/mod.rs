@@ -1,13 +1,19 @@
 //! `kubectl creto restore --lost-quorum`: replaces a chain that has too few validators left to
 //! decide anything with a new chain that is restored from its backups.
 //!
+//! A chain is the replicated log of records, and its validators are the nodes that vote on them. A
+//! quorum is the number of votes that a decision needs. The new chain continues the old one from a
+//! checkpoint, a state that a quorum has signed.
+//!
 //! The CretoCluster, its Service and its Secrets stay, so clients change nothing, and a GitOps sync
 //! finds nothing to undo. The steps are:
 //!
-//! 1. The operator fences the chain, which then acknowledges nothing more.
+//! 1. The operator fences the chain: it cuts it off from its clients, so that no further write is
+//!    acknowledged.
 //! 2. The keys are saved, the survivors are backed up, and the bucket is verified to prove every
 //!    record on their volumes. The user confirms any loss that is known.
-//! 3. One patch records that. Only then are the volumes deleted, and the restore is requested.
+//! 3. One patch records that verification in the CretoCluster's annotations. Only then are the
+//!    volumes deleted, and the restore is requested.
 //! 4. Once the new chain is ready, the tail is resubmitted: the final records after the old chain's
 //!    last checkpoint. The last patch removes the annotations and the restore request.
 //!

@@ -1,8 +1,16 @@
 //! One run of `restore --lost-quorum`, and the annotations of the CretoCluster in which it records
 //! its progress, so that an interrupted run can be resumed.
 //!
-//! The main annotation, a [`Replacement`], makes the operator fence the chain, which then refuses
-//! clients. If somebody removes it, clients may write again, so the run stops.
+//! The command replaces a chain (the log of records) that has too few validators left, with one
+//! that is restored from the bucket. The main annotation, a [`Replacement`], makes the operator
+//! fence the chain, which then refuses clients. If somebody removes it, clients may write again, so
+//! the run stops.
+//!
+//! That annotation has two stages:
+//!
+//! 1. Fenced: it names only the chain, and nothing has been deleted.
+//! 2. Verified: it also has the last record that the bucket was verified to have, and the volumes
+//!    may be deleted. The same patch sets the other annotations, which describe the verification.
 
 use super::{
     environment::Environment,
@@ -20,7 +28,8 @@ use std::time::Duration;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The annotation with the comma-separated UIDs of the claims that were verified or given up.
 pub(super) const INSPECTED_CLAIMS: &str = "cretoai.io/replace-claims";
-/// The annotation with the chain to restore, if that is not the one that is replaced.
+/// The annotation with the chain to restore, if that is not the one that is replaced. A chain that
+/// was itself restored, and has no backup yet, is replaced by restoring its predecessor again.
 pub(super) const SOURCE: &str = "cretoai.io/replace-source";
 /// How often a conflicting patch is tried. The operator's status writes cause conflicts too.
 const PATCH_ATTEMPTS: usize = 10;
@@ -31,9 +40,9 @@ pub(super) struct Verification {
     pub(super) source: String,
     /// The last record that the bucket has.
     pub(super) last: u64,
-    /// The UIDs of the claims.
+    /// The UIDs of the volume claims that were verified, or that the user has given up.
     pub(super) claims: Vec<String>,
-    /// The loss that the user has accepted.
+    /// The description of the lost records that the user has accepted, if there are any.
     pub(super) loss: Option<String>,
 }
 

@@ -3,6 +3,17 @@
 //!
 //! It starts once the chain is fenced, which means that it refuses clients. It succeeds only if the
 //! bucket has every record of every readable volume, and the user has accepted any known loss.
+//!
+//! The recovery file is an encrypted copy of the cluster's spec and Secrets. The survivors are the
+//! validators (the voting nodes) that still respond. They are too few for a quorum, the number that
+//! a decision needs, and the step fails as soon as a quorum returns. Each attempt does this:
+//!
+//! 1. It backs up the survivors.
+//! 2. It proves the bucket: it downloads and verifies the records, from the oldest one on any
+//!    volume.
+//! 3. It asks the user to accept the loss of records that were reported, but are not in the bucket.
+//! 4. It reads the volumes again. If they have gained records, or the loss has grown, another
+//!    attempt follows.
 
 use super::{
     environment::{Environment, NO_RECORDS, Proof},
@@ -25,7 +36,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 const BACKUP_ATTEMPTS: usize = 3;
 
 /// Returns the volumes with records that the chain itself has decided. A restored chain's nodes may
-/// have only those of its origin.
+/// have only those of its origin, the chain that it was restored from.
 fn with_own_records<'a>(snapshot: &Snapshot, volumes: &'a [Volume]) -> Vec<&'a Volume> {
     let restored = snapshot.cluster.status.as_ref().and_then(|status| status.restored.as_ref());
     let start = restored.map_or(0, |restored| restored.sequence.unsigned_abs());
@@ -86,7 +97,8 @@ impl<E: Environment> Run<'_, E> {
         let returned = async {
             loop {
                 self.environment.sleep(WATCH_INTERVAL).await;
-                // The inspection after the step reports an API server that does not respond.
+                // A failed read is ignored here. If it lasts, `fenced_volumes` reports it after the
+                // step.
                 if let Ok((snapshot, _)) = self.environment.observe().await {
                     watch.check(&snapshot)?;
                 }
@@ -125,7 +137,9 @@ impl<E: Environment> Run<'_, E> {
     }
 
     /// Backs up the survivors until the bucket proves all their records, and has the user accept
-    /// the loss of any later ones. `reported` is the highest sequence that this run has seen.
+    /// the loss of any later ones. `reported` is the highest sequence (the number of a record) that
+    /// this run has seen. `fenced` is the annotation that requests the fence, which must stay
+    /// unchanged.
     pub(super) async fn secure(
         &self,
         fenced: &Replacement,
@@ -161,6 +175,8 @@ impl<E: Environment> Run<'_, E> {
             let proof = self.while_lost(watch, proof).await?;
 
             let loss = Loss::beyond(&proof, reported);
+            // `unproved` describes a volume with records outside of the verified range, if there is
+            // one.
             let was_proved = unproved(&volumes, &proof.records).is_none();
             let description = describe(&proof, loss.as_ref());
             // A proof that misses records of a volume deletes nothing, so the user is not asked.

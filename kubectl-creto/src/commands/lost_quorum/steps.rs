@@ -1,9 +1,19 @@
 //! Runs the steps of `restore --lost-quorum` in order, and decides where a repeated run resumes.
 //!
-//! The steps are: fence the chain so that it refuses clients, verify that the bucket has its
-//! records, delete its volumes, request the restore, and resubmit the tail, which is the records
-//! after the last checkpoint. An annotation, the [`Replacement`], names the chain from the fence
-//! on, and has the last verified record once the deletion may begin.
+//! The command replaces a chain (the log of records) that has lost its quorum, the number of voting
+//! nodes that a decision needs. An annotation, the [`Replacement`], records the progress:
+//!
+//! 1. `begin` sets it to the chain's ID, which makes the operator fence the chain, so that it
+//!    refuses clients. It then verifies that the bucket has the chain's records, and adds the last
+//!    verified record to the annotation. Only from then on may volumes be deleted.
+//! 2. `replace` deletes the volumes, and requests the restore in `spec.bootstrap`.
+//! 3. `finish` waits for the new chain, resubmits the tail, and removes the annotation. The tail is
+//!    the records after the last checkpoint, the signed state from which the new chain continues.
+//!
+//! `keep` lifts the fence instead if the quorum returns before a volume is deleted. The variables
+//! `fenced`, `verified` and `restored` hold the annotation's value as these steps change it. A
+//! quorum "of keys" is one that responds with its signing keys, even if the fence keeps it from
+//! deciding. A loss is the range of decided records that the restore does not bring back.
 
 use super::{
     discard::has_begun,
@@ -108,7 +118,8 @@ impl<E: Environment> Run<'_, E> {
         self.begin().await
     }
 
-    /// Takes all steps for the running chain, which an earlier run may have fenced.
+    /// Takes all steps for the running chain, which an earlier run may have fenced. A dry run ends
+    /// once the API server has validated the patch that requests the fence.
     async fn begin(&self) -> Result<Outcome, Error> {
         let environment = self.environment;
         let name = self.name;
@@ -147,6 +158,7 @@ impl<E: Environment> Run<'_, E> {
             self.patch(fence_patch(&snapshot.cluster, &fenced)).await?;
         }
 
+        // The block collects any failure, so that the proxy pods are deleted and `give_up` runs.
         let verified = async {
             let secured = self.secure(&fenced, &watch, &passphrase, highest_reported(&snapshot));
             self.record_verification(&fenced, Box::pin(secured).await?).await
@@ -231,8 +243,11 @@ impl<E: Environment> Run<'_, E> {
         eprintln!(
             "a quorum of chain {chain} responds, and no volume is deleted; lifting the fence"
         );
+        // This chain stays, so it loses nothing. Only the losses of earlier replacements are
+        // reported.
         let losses = Losses::recorded(&self.cluster(begun).await?)?.with(chain, None);
-        // The annotation goes now, and the wait below may fail.
+        // The patch removes the recorded losses, and the wait below may fail, so they are printed
+        // first.
         losses.print();
         self.patch_unchanged(begun, |_| Ok(annotation_patch(None))).await?;
 
@@ -267,6 +282,8 @@ impl<E: Environment> Run<'_, E> {
     /// Returns the annotation, which from then on names the chain that is restored: the operator
     /// starts no other.
     async fn request_restore(&self, verified: &Replacement) -> Result<Replacement, Error> {
+        // `SOURCE` is set if the replaced chain was itself restored and has no backup yet. Its
+        // origin, the chain that it continued, is then restored again.
         let source = self.cluster(verified).await?.annotations().get(SOURCE).cloned();
         let chain_id = source.unwrap_or_else(|| verified.chain_id.clone());
         let restored = Replacement { chain_id, ..verified.clone() };
@@ -288,6 +305,8 @@ impl<E: Environment> Run<'_, E> {
                 let mut new = live.clone();
                 let recovery = latest_of(self.args, live, &restored.chain_id)?;
                 new.spec.bootstrap = Some(Bootstrap { recovery });
+                // The last argument makes the new chain continue the restored one's anchor log, the
+                // log of hashes that outside witnesses sign.
                 request(live, &new, Some(&restored.chain_id))
             };
             patch["metadata"]["annotations"][ANNOTATION] = json!(restored.to_string());
@@ -321,6 +340,7 @@ impl<E: Environment> Run<'_, E> {
         self.environment.resubmit().await?;
 
         let mut patch = annotation_patch(None);
+        // The request stays only if it carries the warning that the bucket cannot be written.
         if cluster.status.as_ref().is_some_and(may_remove_request) {
             patch["spec"] = json!({ "bootstrap": Value::Null });
         }

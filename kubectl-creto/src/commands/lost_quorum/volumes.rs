@@ -3,6 +3,10 @@
 //!
 //! A volume counts as read only if its node reports its records. Any other volume may hold the only
 //! copy of an acknowledged event, so only the user can give it up.
+//!
+//! A chain is the replicated log of records, which are numbered from 1. Its validators are the
+//! nodes that vote on it, and a learner is a node that follows it without a vote. The volume of the
+//! pod `NAME-N` has the claim `data-NAME-N`. In the status, only a validator has a node id.
 
 use crate::{
     error::Error,
@@ -81,6 +85,7 @@ pub(super) fn pod_of(
     (is_labelled || members.iter().any(|member| member == pod)).then(|| pod.to_owned())
 }
 
+/// Returns false if the claim has no volume yet, and so cannot hold a record.
 fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_none_or(|spec| spec.volume_name.is_some())
 }
@@ -148,10 +153,13 @@ fn read(snapshot: &Snapshot, pod: &str) -> Result<Content, String> {
         return Err("its records differ from those of the others".into());
     }
 
-    // An empty node of a restored chain is at the restore point, and its first record follows that.
+    // An empty node of a restored chain reports the last restored record as its sequence, and the
+    // next one as its first. The range is then empty. Record 0 is only the chain's founding
+    // document, so it never counts.
     let records = node.first.max(1)..=node.sequence;
     Ok(match node.role {
         _ if !records.is_empty() => Content::Records(records),
+        // A learner has no validator's key, so an empty one may be on a recreated volume.
         Role::Learner => blank(snapshot, pod),
         _ => Content::Empty,
     })
