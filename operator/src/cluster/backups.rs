@@ -1,6 +1,8 @@
 //! Helpers that read CretoBackup resources, for the plan and the status of a cluster.
 //!
-//! The constants are the values of a CretoBackup's `status.phase`.
+//! A CretoBackup copies a chain (the cluster's ledger) to a destination bucket. It counts only once
+//! it is verified, which means that it was downloaded and replayed. The constants are the values of
+//! its `status.phase`, in the order in which it passes them. It ends in one of the last two.
 
 use cretoai_crds::{Backup, CretoBackup, HOLD_ANNOTATION, LastBackup};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
@@ -21,12 +23,14 @@ pub(crate) fn created_at(backup: &CretoBackup) -> Option<Timestamp> {
     backup.metadata.creation_timestamp.as_ref().map(|time| time.0)
 }
 
+/// Returns `status.phase`, which is empty until the backup's controller has written one.
 pub(crate) fn phase(backup: &CretoBackup) -> &str {
     backup.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
 /// Returns true if a backup is of another chain than `chain_id`. The CretoBackups of a deleted
-/// cluster stay, and the next cluster of the same name may have a new chain.
+/// cluster stay, and the next cluster of the same name may have a new chain. A backup whose status
+/// names no chain yet is not foreign.
 pub(crate) fn is_foreign(backup: &CretoBackup, chain_id: Option<&str>) -> bool {
     let backup_chain = backup.status.as_ref().and_then(|status| status.chain_id.as_deref());
     backup_chain.is_some() && backup_chain != chain_id
@@ -43,7 +47,8 @@ fn verified(backup: &CretoBackup) -> Option<LastBackup> {
     })
 }
 
-/// Returns the newest verified backup of this chain in the destination that the spec names now.
+/// Returns the newest verified backup of this chain in the destination that the spec names now. If
+/// `spec` is `None`, a backup in any destination counts.
 #[must_use]
 pub fn newest_verified(
     spec: Option<&Backup>,

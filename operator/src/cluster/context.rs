@@ -1,4 +1,7 @@
 //! The context that the controllers pass to every reconcile, and the errors that end a reconcile.
+//!
+//! A CretoCluster runs a replicated ledger. Its nodes are the ledger's own server pods, not
+//! Kubernetes Nodes. Its components are the objects around them, such as credentials and backups.
 
 use crate::{
     clock::Clock,
@@ -21,7 +24,8 @@ pub const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The API server's message when an applied object has a field that its CRD lacks. The message is
 /// matched because the status code is that of a generic server error.
 const UNKNOWN_FIELD: &str = "field not declared in schema";
-/// The number of concurrent full reconciles. Each spends most of its time waiting.
+/// The number of concurrent full reconciles. Each spends most of its time waiting. A reconcile that
+/// is skipped because its cluster is idle does not count.
 pub(crate) const WORKERS: u32 = 32;
 
 /// The clients, settings and in-memory state that all reconciles share.
@@ -42,15 +46,18 @@ pub struct Context {
     pub metrics: Metrics,
     /// The state that the operator's probes report.
     pub health: Health,
-    /// The last checks of the components of each cluster.
+    /// When the components of each cluster were last checked, and with what result. They are
+    /// checked at intervals, not in every reconcile.
     pub(crate) checks: Checks,
     /// The in-memory state of each cluster, which paces writes and retries.
     pub(crate) states: ClusterStates,
-    /// The number of watch events of each cluster.
+    /// The number of watch events of each cluster. An unchanged number is one of the conditions for
+    /// skipping the reconcile of an idle cluster.
     pub(crate) changes: ChangeCounters,
     /// Limits the concurrent full reconciles of CretoClusters, in the order of their arrival.
     pub(crate) workers: Semaphore,
-    /// How long one reconcile of a CretoCluster may take.
+    /// How long one reconcile of a CretoCluster may take. It starts as `RECONCILE_TIMEOUT`, and
+    /// does not include the wait for a worker.
     pub(crate) reconcile_timeout: Duration,
 }
 

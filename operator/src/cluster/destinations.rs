@@ -3,8 +3,11 @@
 //! The archiver continuously copies the ledger to the destination in the spec. When that changes,
 //! the earlier destinations still hold history. Both the plan and the status use these functions.
 //!
-//! The archiver receives the history of one earlier destination at a time. Invariant: a destination
-//! leaves the list only once an archiver reports its history as copied, or the spec abandons it.
+//! The list is ordered from the oldest destination to the current one. The archiver copies the
+//! history of the earlier ones into the current one, one at a time. The one that it copies now is
+//! called the source. A user gives one up by naming it in `spec.backup.abandonedDestinations`.
+//! Invariant: a destination leaves the list only once an archiver reports its history as copied, or
+//! the spec abandons it.
 
 use crate::spec::Cluster;
 use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
@@ -25,7 +28,7 @@ pub(crate) fn source<'a>(known: &'a [Destination], backup: &Backup) -> Option<&'
 }
 
 /// Returns true if the spec abandons the earlier destinations, so that pruning need not wait for
-/// them.
+/// them. Pruning is the nodes' deletion of old records that a bucket holds.
 pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
     let known = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.destinations);
     cluster.spec.backup.as_ref().is_some_and(|backup| {
@@ -35,8 +38,9 @@ pub(crate) fn are_abandoned(cluster: &Cluster) -> bool {
 
 /// Returns true if another earlier destination follows the [`source`].
 ///
-/// That destination may have a longer log of anchors (chain hashes that a witness has noted), which
-/// the archiver would fork if it signed a new anchor now.
+/// The archiver appends anchors, which are signed hashes of the ledger, to a log for outside
+/// witnesses. The later destination may hold a longer version of that log. An anchor that is signed
+/// before it is copied would fork the log, so the plan suspends anchoring meanwhile.
 pub(crate) fn has_later_source(known: &[Destination], backup: &Backup) -> bool {
     known.iter().filter(|destination| is_earlier(destination, backup)).count() > 1
 }
@@ -54,6 +58,8 @@ pub(crate) fn updated(
     let copied = usize::from(has_history);
     let mut list: Vec<_> = earlier.skip(copied).cloned().collect();
 
+    // The current destination is listed only once it has had records, so that a mistyped bucket
+    // never becomes a source.
     let location = backup.destination.location();
     if is_archived || known.iter().any(|destination| is_at(destination, &location)) {
         list.push(backup.destination.clone());
@@ -63,7 +69,7 @@ pub(crate) fn updated(
 }
 
 /// Returns what stays of the status without continuous archiving: the destinations that a later
-/// archiver may have to receive.
+/// archiver may have to copy from.
 pub(crate) fn remembered(
     ArchiveStatus { destinations, .. }: ArchiveStatus,
 ) -> Option<ArchiveStatus> {

@@ -3,6 +3,10 @@
 //! The gateway is the HTTP API in front of the validators. Its pods reload tokens and certificates
 //! from mounted Secrets, with a delay. The observe stage polls them, and the plan and the status
 //! use the result. A change counts as applied only once every pod confirms it.
+//!
+//! A tokens file lists the hashes of the clients' bearer tokens, and a pod reports the hash of each
+//! such file that it has loaded. When a token is replaced, the old (retiring) one stays valid for
+//! an overlap period. A `Finding` is the status, reason and message of a condition.
 
 use super::{Finding, protection::Protection};
 use crate::{spec::Cluster, version};
@@ -20,23 +24,29 @@ const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Diagnostics {
-    /// Whether the gateway refuses writes, because another chain has succeeded this one.
+    /// Whether the gateway refuses writes, because a chain that was restored from this one has
+    /// taken its place.
     fenced: bool,
     /// Why the gateway ignores a part of `spec.api.queries`.
     query_error: Option<String>,
-    /// The topics whose writes the gateway refuses, because clear text would follow a digest.
+    /// The topics whose writes the gateway refuses, because clear text would follow a digest. With
+    /// the rule `digestOnly`, a topic stores only a digest of each event. These topics have such
+    /// digests, and the gateway lacks the rule.
     clear_text_topics: Vec<String>,
-    /// Whether the gateway can load a tokens file with `expires_at`.
+    /// Whether the gateway can load a tokens file with `expires_at`, the time at which a token
+    /// ends.
     supports_expiry: bool,
 }
 
 /// The reports of the running gateways, including terminating ones.
 #[derive(Debug, Default)]
 pub(crate) struct Gateways {
+    /// The report of each pod that responded and is recent enough.
     reports: Vec<LoadedConfig>,
     /// The diagnostics of the pods that are not terminating.
     pub(crate) diagnostics: Vec<Diagnostics>,
-    /// The name and the protective rules of each pod that serves clients, or may come to.
+    /// The name and the protective rules of each pod that serves clients, or may come to. The rules
+    /// say which topics store only digests, and whether reads are logged.
     pub(crate) protections: Vec<(String, Protection)>,
     /// Why the reports are incomplete.
     missing: Option<String>,
@@ -45,7 +55,8 @@ pub(crate) struct Gateways {
     /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
     /// so they delay no new token. They may still admit a revoked one over an open connection.
     unconfirmed: Vec<String>,
-    /// Whether no gateway is meant to run: before the bootstrap, or during hibernation.
+    /// Whether no gateway is meant to run: before the chain is created, while it is being replaced,
+    /// or during hibernation, when all pods are stopped.
     is_stopped: bool,
 }
 
@@ -56,7 +67,8 @@ impl Gateways {
         Self { is_stopped, missing, ..Self::default() }
     }
 
-    /// Adds the report of a pod, which is `None` if its image has no such route.
+    /// Adds the report of a pod, which is `None` if its image has no such route. `lost_nodes` names
+    /// the Kubernetes Nodes that have stopped responding.
     pub(crate) fn add(
         &mut self,
         pod: &Pod,
@@ -73,6 +85,7 @@ impl Gateways {
             Err(_) if is_leaving => self.unconfirmed.push(format!("{name} on Node {host}")),
             // The message about a release that is too old is not overwritten.
             _ if self.is_too_old => {}
+            // The pod lacks the route, or its report lacks the protocol version.
             Ok(_) => {
                 self.is_too_old = true;
                 self.missing = Some(version::too_old_message(&name, "spec.api.image"));
@@ -112,7 +125,8 @@ impl Gateways {
     }
 
     /// Returns the condition QueriesValid, which is present only while it is False. The outer
-    /// `None` means that no gateway reports.
+    /// `None` means that no gateway reports. The inner one means that all accept the named queries
+    /// of the spec.
     pub(crate) fn queries(&self) -> Option<Option<Finding>> {
         let error = self.diagnostics.iter().find_map(|gateway| gateway.query_error.as_ref());
         let message = |error| format!("the gateway ignores a part of spec.api.queries: {error}");
@@ -180,6 +194,7 @@ impl Gateways {
         let now = now.as_second().unsigned_abs();
         let subject = format!("the certificate in Secret {secret}");
 
+        // Each report has the start and the end of its certificate's validity, in Unix seconds.
         let certificates = self.reports.iter().filter_map(|report| report.certificate);
         let served = certificates.min_by_key(|(_, until)| *until);
         let Some((from, until)) = served else {

@@ -6,6 +6,12 @@
 //!
 //! The validators are those of the newest proven epoch (a period with fixed validators). Before the
 //! genesis, which starts the chain, they are the pods that the spec asks for.
+//!
+//! A validator is a node (the server in one pod) that votes on the ledger's records. It
+//! participates if it currently votes on the newest ones. Other owners of a shared chain may run
+//! some of the validators, and those have no pod or ordinal here. A joining node has proven its key
+//! and its pod (it is attested), but is no validator yet. It first copies the chain as a learner,
+//! without a vote.
 
 use crate::{
     clock::unix_ms,
@@ -33,13 +39,14 @@ const STUCK_AFTER_MS: u64 = 60_000;
 pub fn evaluate_participation(view: &ClusterView, now_ms: u64) -> Participation {
     let mut participation = match (&view.epoch, &view.genesis) {
         (Some(epoch), _) => of_chain(view, epoch),
-        // No node could be polled.
+        // No node could be polled, so the validators are taken from the genesis.
         (None, GenesisConfigMap::Present { genesis, .. }) => {
             of_chain(view, &ProvenEpoch::first(&genesis.genesis))
         }
         _ => before_bootstrap(view),
     };
 
+    // Append what only Kubernetes knows to each member's message.
     for member in &mut participation.members {
         let claim = member.ordinal.and_then(|ordinal| view.volumes.get(&ordinal));
         let mut messages: Vec<String> = member.message.take().into_iter().collect();
@@ -85,6 +92,8 @@ fn stuck_termination_hint(pod: &Pod, now_ms: u64) -> Option<String> {
     ))
 }
 
+/// Evaluates the validators of `epoch`. The roster lists all of them, but only those with a pod
+/// here are observed.
 fn of_chain(view: &ClusterView, epoch: &ProvenEpoch) -> Participation {
     let names = &view.cluster.names;
     let roster = Roster::of_epoch(epoch.chain, &epoch.validators, |name| names.ordinal(name));
@@ -103,9 +112,9 @@ pub struct Candidate {
     pub state: MemberState,
     /// Why it waits, or what has failed.
     pub message: Option<String>,
-    /// Fingerprint of the key that it attested.
+    /// Fingerprint of the key that its node has proven to hold.
     pub fingerprint: Option<String>,
-    /// The newest sequence that it executed.
+    /// The sequence (number) of the newest record that it executed.
     pub sequence: Option<u64>,
     /// The release that its node runs.
     pub version: Option<String>,
@@ -128,6 +137,7 @@ pub fn candidates(
         };
 
         let (state, message) = match joining_node {
+            // The chain never accepts a key for a second time.
             Some(joining_node) if view.is_key_used(&joining_node.key) => {
                 let reason =
                     "its volume holds the key of a validator that left; it generates a new one";
@@ -159,7 +169,8 @@ pub fn candidates(
     missing.map(candidate).collect()
 }
 
-/// Returns the report of a node that is no validator, whatever role it claims.
+/// Returns the report of a node that is no validator, whatever role it claims. It counts as a
+/// learner if it has a chain, and never as ready.
 fn joining_node_report(joining_node: &JoiningNode) -> SelfReport {
     let is_learner = joining_node.status.chain_id.is_some();
     let activity =
@@ -191,9 +202,13 @@ fn member_observation(view: &ClusterView, ordinal: usize, name: &str) -> MemberO
         Some(Report::Unreviewed(failure)) => Some(PollResponse::Silent(failure.message.clone())),
         Some(Report::NotServing(reason)) => Some(PollResponse::NotServing(reason.clone())),
         Some(Report::Refused(reason)) => Some(PollResponse::Refused(reason.clone())),
+        // Before the bootstrap a node has no status to report.
         Some(Report::Attested(_)) | None => None,
     };
 
+    // The last status supplies what one poll cannot show: since when the member is absent, which
+    // old records it held, whether it is suspected of violating the protocol, and whether its
+    // history contradicted the others' (it dissented).
     let status = &view.cluster.status;
     let previous = status.members.iter().find(|member| member.name == name);
     MemberObservation {
@@ -211,6 +226,11 @@ fn member_observation(view: &ClusterView, ordinal: usize, name: &str) -> MemberO
     }
 }
 
+/// Converts a pod for the roster.
+///
+/// A pod template is unproven until a member has participated with it for a while. `template_ms` is
+/// when the first of the unproven templates came. If the status does not record that, the
+/// operator's last write of the StatefulSet stands in for it.
 fn pod_facts(view: &ClusterView, pod: &Pod) -> PodFacts {
     let unproven = view.cluster.status.unproven_since.as_ref().and_then(unix_ms);
     PodFacts {
@@ -239,6 +259,7 @@ fn without_status(
         }
         Some(Report::Status(_) | Report::JoiningNode(_)) => (MemberState::Waiting, None),
         Some(Report::Refused(reason)) => (MemberState::Foreign, Some(reason.clone())),
+        // The node did not respond, so the state follows from its pod and from how the poll failed.
         _ => participation::state_without_report(
             observation.pod.as_ref(),
             observation.response.as_ref(),

@@ -2,8 +2,11 @@
 //! status.
 //!
 //! A cluster runs one chain: a ledger that its validators replicate with BFT consensus. The
-//! components are all that it owns besides: credentials, archiver, history reader and backup
-//! schedule. A pure module does no I/O.
+//! validators are the pods of a StatefulSet, and clients reach them through the gateway, an HTTP
+//! API. The components are all that the cluster owns besides: the clients' credentials, the
+//! archiver that copies the ledger to a bucket, the history reader that serves old records from
+//! there, and the backup schedule. The bootstrap is the creation of the chain. A pure module does
+//! no I/O.
 //!
 //! | module | what it does |
 //! |---|---|
@@ -38,5 +41,5 @@ mod snapshot;
 pub mod status;
 pub mod view;
 
-/// The status, reason and message of a condition.
+/// The status (`True`, `False` or `Unknown`), reason and message of a condition.
 pub(crate) type Finding = (&'static str, &'static str, String);

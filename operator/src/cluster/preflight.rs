@@ -2,15 +2,20 @@
 //!
 //! The status reports the figures. The bootstrap proceeds even if they are bad, unless
 //! `spec.preflight` requires them to pass. This module does no I/O.
+//!
+//! The bootstrap creates the chain, a ledger that the nodes replicate. Until then each node times a
+//! synced write to its volume, reports its clock, and sends UDP datagrams of several lengths to the
+//! others, because they will talk over QUIC. `NEEDED_DATAGRAM` is the length that QUIC requires.
 
 use crate::cluster::view::{ClusterView, Measurements, Report};
 use cretoai_control::api::NEEDED_DATAGRAM;
 use std::{collections::BTreeMap, ops::Range};
 
-/// A decision waits for several synced writes, one after the other. A good disk takes 10 ms for
-/// one.
+/// A disk is slow if a synced write takes longer than this. The nodes' agreement on each record
+/// waits for several such writes, one after the other. A good disk takes 10 ms for one.
 const SLOW_WRITE_MS: u64 = 50;
-/// Validators whose clocks differ by 1 s wait for each other's proposals.
+/// A clock is off if it is further than this from the median. Two clocks within the limit differ by
+/// at most 1 s, from where on the nodes wait for each other's proposed records.
 const CLOCK_OFF_MS: u64 = 500;
 /// The most pairs of pods that the message names. A chain of 31 validators has 465.
 const MAX_NAMED_PAIRS: usize = 6;

@@ -1,12 +1,19 @@
 //! Holds a new grant back until every gateway has the rules that protect what it gives access to.
 //!
-//! The gateway is the ledger's HTTP API, and a grant is a role or a topic of one of its clients.
+//! The gateway is the ledger's HTTP API, and a grant is a role or a topic of one of its clients. A
+//! topic is a named stream of events. A client has each of its roles on all of its topics, which it
+//! lists by name or by prefix. A client with neither list has every topic.
+//!
 //! The plan applies this module when it writes the clients' tokens. The rules are `digestOnly`,
 //! which stores only a digest of each event of a topic, and the access record, which logs reads.
 //!
 //! Gateways reload their tokens, but get their rules only with a new pod, which may never start.
 //! For example, one edit adds a topic with `digestOnly` and a client for it. An old pod would admit
 //! that client, and store its events in the clear for good.
+//!
+//! Below, `before` is the client's last entry: what it has been granted so far, or `None` if it is
+//! new. The plan calls `MissingRules::permitted` again in later reconciles, so a withheld grant
+//! arrives once the rollout is complete.
 //!
 //! Invariant: a client never gets less than what both its spec and its last entry allow. So a
 //! revocation never waits, and nothing that works stops working.
@@ -17,6 +24,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
+/// The role that allows writes.
 const SUBMIT: &[&str] = &["submit"];
 /// The roles whose requests the access record stores.
 const READ: &[&str] = &["read", "extract"];
@@ -43,6 +51,8 @@ impl Protection {
     }
 }
 
+/// Ranks the modes of the access record. A gateway with a lower rank than the spec's lacks the
+/// rule.
 const fn strictness(mode: Option<AccessRecord>) -> u8 {
     match mode {
         None | Some(AccessRecord::Off) => 0,
@@ -90,6 +100,7 @@ fn narrowed(
     before: Option<&ApiClient>,
     may_add: impl Fn(&str, bool) -> bool,
 ) -> ApiClient {
+    // Computes one of the two lists: the prefixes, or the topics.
     let select = |is_prefix: bool| {
         let names = |entry: &ApiClient| {
             if is_prefix { entry.topic_prefixes.clone() } else { entry.topics.clone() }
@@ -97,7 +108,9 @@ fn narrowed(
         let has = if is_prefix { has_prefix } else { has_topic };
         let mut own = names(client).unwrap_or_default();
         own.retain(|name| may_add(name, is_prefix) || before.is_some_and(|old| has(old, name)));
-        // If a wider grant was withheld above, the earlier names that it covers must stay.
+        // If a wider grant was withheld above, the earlier names that it covers must stay. For
+        // example, the spec replaces the topic `p/a` by the prefix `p/`. While the prefix waits,
+        // the client keeps `p/a`.
         let mut earlier = before.and_then(names).unwrap_or_default();
         earlier.retain(|name| has(client, name) && !own.contains(name));
         [own, earlier].concat()
@@ -105,6 +118,7 @@ fn narrowed(
 
     let permitted_prefixes = select(true);
     let permitted_topics = select(false);
+    // `topics` stays `Some` even if it is empty, because two absent lists would mean all topics.
     let topic_prefixes = Some(permitted_prefixes).filter(|prefixes| !prefixes.is_empty());
     ApiClient { topics: Some(permitted_topics), topic_prefixes, ..client.clone() }
 }
@@ -168,6 +182,7 @@ impl MissingRules {
             return without_roles(client, |role| SUBMIT.contains(&role.as_str()));
         }
 
+        // Otherwise withhold just those topics, and any new prefix that covers one of them.
         narrowed(client, before, |name, is_prefix| {
             !new_topics
                 .iter()
@@ -191,6 +206,9 @@ impl MissingRules {
 }
 
 /// Returns `client` without the reads that `before` did not allow.
+///
+/// First it loses the reading roles that are new. If it still has one, it also loses its new
+/// topics, because that role would apply to them.
 fn with_earlier_reads(client: &ApiClient, before: Option<&ApiClient>) -> ApiClient {
     let client = without_roles(client, |role| {
         READ.contains(&role.as_str()) && before.is_none_or(|old| !old.roles.contains(role))

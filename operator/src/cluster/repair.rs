@@ -4,6 +4,10 @@
 //! Invariant: an object is up to date only if it is exactly what the API server stored for the
 //! desired object. An added field is reverted like a changed one. The server's own defaults and the
 //! changes of admission webhooks do not count as drift.
+//!
+//! The objects run a chain, a ledger that the validator pods replicate, and its gateway, the HTTP
+//! API in front of them. Optional objects, such as an HTTPRoute or those for monitoring, need an
+//! API that a Kubernetes cluster may lack.
 
 use crate::{
     chain_identity::ChainIdentity,
@@ -27,8 +31,9 @@ const RETRY_PODS_MS: u64 = 15_000;
 /// Returns the gateway's pin: an epoch (a period with fixed validators) and the hash of its
 /// validators. The gateway refuses any history that does not lead to them.
 ///
-/// The pin is the newer of the proven epoch and the published one. A restarted operator may not
-/// have proven the published one again yet, and the pin never moves back.
+/// The pin is the newer of two epochs: the one whose signatures this operator has verified (the
+/// proven one), and the one that is published in the cluster's ConfigMap. A restarted operator may
+/// not have proven the published one again yet, and the pin never moves back.
 fn gateway_pin(view: &ClusterView, identity: &ChainIdentity) -> Option<EpochPin> {
     let proven = view.epoch.as_ref().map(|epoch| EpochPin::of(&epoch.validators));
     let config_map =
@@ -41,8 +46,9 @@ fn gateway_pin(view: &ClusterView, identity: &ChainIdentity) -> Option<EpochPin>
 
 /// Returns the steps for every object that is missing or differs from the desired one.
 ///
-/// `others` is the number of participating validators that other owners of the chain run.
-/// `kept_gateway_image` is described in [`RenderParams`].
+/// `others` is the number of currently voting validators that other owners of the chain run.
+/// `kept_gateway_image` is the earlier default image that the gateway keeps until a maintenance
+/// window opens; see [`RenderParams`], which describes each input of the rendering.
 #[must_use]
 pub fn objects(
     view: &ClusterView,
@@ -55,6 +61,7 @@ pub fn objects(
     let quorum = view.quorum();
     let lacks_config =
         |report: &&Report| matches!(report, Report::Status(status) if status.config.is_none());
+    // If the desired image is too old for the chain or the operator, the nodes keep an earlier one.
     let held = held_image(view);
     let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
     let target_port = service.and_then(|service| service.pointer("/spec/ports/0/targetPort"));
@@ -88,6 +95,7 @@ pub fn objects(
     resources::all(&params)
         .into_iter()
         .map(|desired| match desired.key.kind {
+            // This rendering of the StatefulSet also takes the live one into account.
             Kind::StatefulSet => stateful_set::desired_object(view, &params),
             _ => desired,
         })
@@ -118,7 +126,9 @@ pub fn objects(
                 }),
             };
 
-            // Some changes of the StatefulSet need other steps than a plain write.
+            // Some changes of the StatefulSet need other steps than a plain write. A new claim
+            // template needs a new StatefulSet. Before a change that should restart no pod, the
+            // pods are marked as up to date.
             let steps = stateful_set::instead_of_apply(view, &params, &desired);
             Some(steps.unwrap_or_else(|| vec![Step::Apply { desired: Box::new(desired), drift }]))
         })
@@ -145,6 +155,7 @@ pub fn unavailable(view: &ClusterView) -> BTreeMap<&'static str, String> {
         } else if live.is_some_and(is_foreign) {
             format!("{key} exists but does not belong to this CretoCluster; delete or rename it")
         } else if key.kind == Kind::HTTPRoute {
+            // `None` means that all parent Gateways have accepted the route.
             resources::unrouted(&view.cluster, live)?
         } else if live.is_none() {
             format!("{key} does not exist yet; Progressing says why if it cannot be created")
@@ -174,7 +185,8 @@ pub fn leftovers(view: &ClusterView) -> Vec<Step> {
 }
 
 /// Returns a step that makes the StatefulSet controller retry the pods that the API server
-/// rejected, if a retry is due.
+/// rejected, if a retry is due. The step writes the time into the annotation `RETRY`, and that
+/// change wakes the controller.
 #[must_use]
 pub fn retry_pods(view: &ClusterView, now_ms: u64) -> Option<Step> {
     view.pods_refused.as_ref()?;

@@ -1,6 +1,12 @@
 //! The observed state of a cluster's components: all that it owns besides the chain, such as
 //! credentials, the archiver, the history reader and the backup schedule. The observe stage fills
-//! it, and the components' plan and status read it.
+//! it, and the components' plan and status read it. The archiver copies the ledger to a bucket, and
+//! the history reader serves old records from there.
+//!
+//! Components are checked at intervals, so a snapshot holds only what the due checks need. In a
+//! type such as `Option<Read<Option<T>>>`, the outer `None` (or a missing entry of a map) means
+//! that the read was not due, an error that it failed, and the inner `None` that the object does
+//! not exist.
 //!
 //! Each read fails on its own, so that an unreadable CronJob delays no revocation. What was not
 //! read is an error, never an absent object: a plan would replace an absent key.
@@ -26,24 +32,30 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 /// The result of a read, with its error as a condition shows it.
 pub(crate) type Read<T> = Result<T, Failure>;
-/// A cluster's settings, by the action that records a change of them in the topic `creto.admin`.
+/// A cluster's settings, by the action that records a change of them in the topic `creto.admin`,
+/// the ledger's own audit log of its administration.
 pub(crate) type RecordedSettings = BTreeMap<&'static str, Value>;
-/// The names of the cluster's pods on each lost Node.
+/// The names of the cluster's pods on each lost Node, which is one that has stopped responding.
 pub(crate) type LostHosts = BTreeMap<String, Vec<String>>;
 
 /// The checks that are due in a reconcile, and what they know from earlier ones.
 #[derive(Default)]
 pub(crate) struct DueChecks {
-    /// Whether to check the Nodes, the certificate, the tokens and the recovery file.
+    /// Whether to check the Nodes, the certificate, the tokens and the recovery file. That file is
+    /// the copy of the cluster's keys that a person saves outside of Kubernetes.
     pub(crate) credentials: bool,
     /// Whether to check the archiver and the history reader.
     pub(crate) archive: bool,
-    /// Whether to check the schedule, the pruning watermark and `creto.admin`.
+    /// Whether to check the schedule, the pruning watermark and `creto.admin`. The watermark tells
+    /// the nodes which records a verified backup holds, so that they may delete them.
     pub(crate) backups: bool,
+    /// Whether to check the Job that searches the bucket for an earlier ledger of this cluster.
     pub(crate) ledger_search: bool,
-    /// Whether to check the inherited metadata of existing objects.
+    /// Whether to check that existing objects have the labels and annotations of
+    /// `spec.inheritedMetadata`.
     pub(crate) metadata: bool,
-    /// `status.archive.destinations`, which may not be written yet.
+    /// The buckets that hold archived records: the newest value of `status.archive.destinations`,
+    /// which may not be written yet.
     pub(crate) destinations: Vec<Destination>,
     /// The settings that are recorded in `creto.admin`.
     pub(crate) recorded: RecordedSettings,
@@ -53,7 +65,8 @@ pub(crate) struct DueChecks {
 pub(crate) struct Snapshot {
     pub(crate) due: DueChecks,
     pub(crate) now: Timestamp,
-    /// The secret from which the plan derives new keys and nonces.
+    /// Fresh random bytes from which the plan derives new keys and nonces, so that it needs no
+    /// random source of its own.
     pub(crate) entropy: [u8; 32],
     pub(crate) secrets: BTreeMap<String, Read<Option<Secret>>>,
     /// The Secrets that this reconcile has failed to write, with the error.
@@ -61,13 +74,17 @@ pub(crate) struct Snapshot {
     pub(crate) objects: BTreeMap<Key, Read<Option<Value>>>,
     pub(crate) pods: Option<Read<Vec<Pod>>>,
     pub(crate) backups: Option<Read<Vec<CretoBackup>>>,
+    /// The Job that searches the bucket for an earlier ledger.
     pub(crate) search: Option<Read<Option<ObservedJob>>>,
     /// The responses of archivers and readers, by pod and path.
     pub(crate) reports: BTreeMap<(String, &'static str), Read<Option<Value>>>,
+    /// What the pods of the gateway, the ledger's HTTP API, report to have loaded.
     pub(crate) gateways: Gateways,
+    /// The lost Nodes, or `None` if they were not checked or the check failed.
     pub(crate) lost_hosts: Option<LostHosts>,
     pub(crate) schedule: ScheduleRuns,
-    /// The objects that are created once and never applied again.
+    /// The metadata of the objects that are created once and never applied again, such as keys and
+    /// volume claims.
     pub(crate) unapplied: Option<Read<Vec<(Kind, ObjectMeta)>>>,
 }
 
@@ -135,15 +152,17 @@ pub(crate) fn running_ip(pod: &Pod) -> Option<IpAddr> {
     status.pod_ip.as_ref()?.parse().ok()
 }
 
-/// All input of the plan for a restore.
+/// All input of the plan for a restore, in which a Job writes a backup into the volumes of the
+/// nodes before their chain starts.
 pub(crate) struct RestoreSnapshot {
     pub(crate) now: Timestamp,
-    /// The seed for the Job's key, if it has none yet.
+    /// The random bytes from which the Job's key is derived, if it has none yet.
     pub(crate) entropy: [u8; 32],
     /// The future validators, each with the fingerprint of its key.
     pub(crate) nodes: Vec<(Source, Hash)>,
     /// What each of them has restored, if it responds.
     pub(crate) responses: Vec<Option<Restored>>,
     pub(crate) job: Option<ObservedJob>,
+    /// The Secret with the key by which the Job authenticates to the nodes.
     pub(crate) key: Option<Secret>,
 }

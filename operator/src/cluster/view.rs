@@ -1,12 +1,20 @@
 //! The input of one reconcile: [`crate::cluster::observe`] fills it, and the plan and the status
 //! read it. Nothing here does I/O.
 //!
-//! A chain's genesis names its first validators, and creating it is the bootstrap. Each change of
-//! the validators begins a new epoch, which is proven once its signatures are verified from the
+//! A chain is the replicated ledger. A node is the server in one pod of the StatefulSet, and a
+//! validator is a node that votes. The gateway is the HTTP API in front of them. The genesis is the
+//! signed document that names the first validators, and creating it is the bootstrap. The admin key
+//! signs the genesis and each reconfiguration, which is a change of the validators or admins.
+//!
+//! The operator learns the current validators from epochs. The genesis begins epoch 0. Each
+//! reconfiguration begins a new epoch, which is proven once its signatures are verified from the
 //! genesis on. A proven epoch is confirmed once enough nodes report it as their current one.
 //!
 //! Nodes may lie, so a fact about the chain is believed only if `w` of them report it. `w` is the
 //! weak quorum: so many validators that one of them is honest.
+//!
+//! The protocol version selects the chain's rules, and is independent of the software's release.
+//! Protocol 4 lets six validators decide with four votes, so that they can lose one of three zones.
 
 use crate::{
     failure::Failure,
@@ -56,15 +64,20 @@ pub struct ClusterView {
     pub gateway_key: Option<Hash>,
     /// The state of the genesis ConfigMap.
     pub genesis: GenesisConfigMap,
-    /// The restore request that is recorded on the genesis.
+    /// Which backup the chain was restored from, as an annotation on the genesis ConfigMap records
+    /// the request in JSON.
     pub restored_from: Option<String>,
     /// The settings that protect the ledger, as the genesis ConfigMap records them in JSON.
     pub noted_safeguards: Option<String>,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
     /// Whether a pod of the gateway is left, even a terminating one, while the cluster drains.
+    /// Draining precedes hibernation: the cluster refuses clients until its last record is
+    /// archived.
     pub gateway_remains: bool,
-    /// Whether no archiver has confirmed yet that the bucket has the current client list.
+    /// Whether no archiver has confirmed yet that the bucket has the current client list. The
+    /// archiver copies the ledger to a bucket, together with that list of whom the gateway admits.
+    /// A drain waits for this, so that a restore does not admit a revoked client again.
     pub awaits_client_list: bool,
     /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
     pub recovery_backup: Option<CretoBackupStatus>,
@@ -87,7 +100,8 @@ pub struct ClusterView {
     pub pods_refused: Option<String>,
     /// Why a pod of the gateway is not ready, according to Kubernetes.
     pub gateway_failure: Option<String>,
-    /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
+    /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known. Such
+    /// an issuer signs tokens for many organizations.
     pub gateway_warnings: Option<u32>,
     /// The gateway and backup pods that may not support protocol 4, while that upgrade is pending.
     pub before_protocol_4: Vec<String>,
@@ -123,7 +137,7 @@ pub enum AdminKey {
     Unreadable(String),
     /// The key is usable.
     Present {
-        /// The public key that follows from the seed.
+        /// The public key that follows from the seed, the 32 secret bytes in the Secret.
         key: PublicKey,
         /// UID of the CretoCluster that the key was created for. If the user supplies the key, that
         /// is the current one.
@@ -164,12 +178,13 @@ pub enum GenesisConfigMap {
 /// runs some of the validators and holds one of the admin keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ceremony {
-    /// The validators and the admin key of each owner.
+    /// The offers, in which each owner names its validators and its admin key.
     pub offers: Vec<Offer>,
     /// The admins' signatures of the genesis or of reconfigurations. Some may belong to an earlier
     /// one.
     pub signatures: AdminSignatures,
-    /// The consents of the other keys that reconfigurations concern.
+    /// The signatures by which keys other than the admins' agree to a reconfiguration that concerns
+    /// them, such as the key of an owner who joins.
     pub consents: Vec<Signature>,
     /// Geneses of running chains, for an owner who joins. None of them is verified.
     pub geneses: Vec<Arc<SignedGenesis>>,
@@ -213,7 +228,8 @@ pub struct Volume {
 /// A pod of the live StatefulSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// The annotation [`BASE_TEMPLATE`], by which the operator marks a pod as up to date.
+    /// The annotation [`BASE_TEMPLATE`], by which the operator marks a pod as up to date. The
+    /// operator sets this stamp before a change of the template that needs no restart.
     pub stamp: Option<String>,
     /// The pod's name.
     pub name: String,
@@ -233,7 +249,9 @@ pub struct Pod {
     pub deletion_deadline_ms: Option<u64>,
     /// The finalizers, which keep a terminating pod from disappearing.
     pub finalizers: Vec<String>,
-    /// The sequence at which a person allows its node to rejoin from a snapshot.
+    /// A person's permission, from an annotation, for the node to give up its records and continue
+    /// from a snapshot. It holds only while this is the sequence (number) of the node's newest
+    /// record.
     pub rejoin_at: Option<u64>,
     /// Why the pod does not run, according to Kubernetes.
     pub failure: Option<String>,
@@ -261,6 +279,9 @@ pub struct ForeignPod {
 }
 
 /// The result of polling one node.
+///
+/// A node is attested if it has proven which key it holds, and a TokenReview has confirmed which
+/// pod it runs in.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {
     /// Before the bootstrap: the node's identity, checked against the API server.
@@ -319,6 +340,10 @@ impl ClusterView {
     /// Gives the newest revision to the pods whose template differs from it only in inherited
     /// metadata, or in whether the spread over zones is required. A pod that cannot be scheduled
     /// keeps its revision, because it may need the newest template.
+    ///
+    /// Only this view changes, so that the plan does not restart these pods. They are recognized by
+    /// their stamp, which has to name the StatefulSet's current `base`: the hash of its template
+    /// without those two settings.
     pub(crate) fn adopt_stamped_pods(&mut self) {
         let Some(set) = self.stateful_set() else { return };
         let Some((base, revision)) = set.annotation(BASE_TEMPLATE).zip(set.revision()) else {
@@ -337,7 +362,9 @@ impl ClusterView {
     /// its pods to the operator.
     ///
     /// That takes six validators under protocol 4. Volumes are placed before the genesis exists, so
-    /// a new chain counts as one of protocol 4 unless it is pinned.
+    /// a new chain counts as one of protocol 4 unless the user has pinned another version with an
+    /// annotation. A user who asks for two or more zones, or pins protocol 4, gets the spread with
+    /// any number of validators.
     #[must_use]
     pub fn is_sized_for_zones(&self) -> bool {
         let Cluster { spec, status, replicas, protocol: pinned, .. } = &self.cluster;
@@ -373,6 +400,7 @@ impl ClusterView {
     #[must_use]
     pub fn supported_protocol(&self, ordinal: usize) -> Option<u32> {
         let Report::Status(status) = self.reports.get(&ordinal)? else { return None };
+        // A node that runs the chain and names no version is taken to support only the first.
         (status.role != Role::Waiting).then(|| status.protocol.unwrap_or(1))
     }
 
@@ -423,7 +451,9 @@ impl ClusterView {
     /// Returns the quorum sizes of the chain.
     ///
     /// Validators that are no pods here are known only from the epoch, so a chain that has any
-    /// takes its quorum from there.
+    /// takes its quorum from there. So does any chain with a proven epoch after the first, unless
+    /// that epoch is known to be outdated. Otherwise the quorum is computed from the number of pods
+    /// that are validators.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
         let is_pod = |name: &str| self.cluster.names.ordinal(name).is_some();
@@ -452,7 +482,8 @@ impl ClusterView {
     }
 
     /// Returns true if `w` validators report the proven epoch, so that no later one is hidden from
-    /// the operator. With `stable`, they must also report a stable checkpoint in that epoch.
+    /// the operator. With `stable`, they must also report a stable checkpoint in that epoch, which
+    /// is a state of the ledger that a quorum has signed.
     #[must_use]
     pub fn confirms_epoch(&self, stable: bool) -> bool {
         let Some(epoch) = &self.epoch else { return false };
@@ -483,13 +514,19 @@ impl ClusterView {
     }
 
     /// Returns how many nodes have to report a fact for it to be believed.
+    ///
+    /// That is `w`, or one if the pods here are fewer than a quorum: the chain can then make
+    /// progress while fewer than `w` of them respond.
     #[must_use]
     pub fn needed(&self, validators: &Validators) -> usize {
         roster::needed(validators, |name| self.cluster.names.ordinal(name).is_some())
     }
 
     /// Returns for how many milliseconds `w` validators have had payloads waiting, without an
-    /// outcome for any of their clients.
+    /// outcome for any of their clients. A payload is one write of a client.
+    ///
+    /// Here and below, `believed` returns the largest value that `needed` of the reports reach, so
+    /// that a lying node cannot inflate it. With fewer reports, it returns `None`.
     #[must_use]
     pub fn waiting_ms(&self) -> u64 {
         let Some(epoch) = &self.epoch else { return 0 };
@@ -501,7 +538,8 @@ impl ClusterView {
         believed(waits, self.needed(&epoch.validators)).unwrap_or_default()
     }
 
-    /// Returns how far chain time is ahead of the clocks of `w` validators, in milliseconds.
+    /// Returns how far chain time, the timestamp that the validators agree on for each record, is
+    /// ahead of the clocks of `w` validators, in milliseconds.
     #[must_use]
     pub fn time_ahead_ms(&self) -> u64 {
         let Some(epoch) = &self.epoch else { return 0 };
@@ -585,6 +623,8 @@ impl ClusterView {
             _ => return needed.max(live),
         };
 
+        // `epoch.left` names the validators that the last reconfiguration removed. Their pods are
+        // kept if they still exist, but are never created again, hence the `min(live)`.
         let is_retired =
             |ordinal: &usize| self.volumes.get(ordinal).is_none_or(|volume| volume.retired);
         let must_stay = |ordinal: &usize| !self.is_epoch_stable() || !is_retired(ordinal);

@@ -2,7 +2,12 @@
 //!
 //! The genesis is the signed document that names a chain's first validators and admins. The admin
 //! key signs it and every later change of the validators. The control key authenticates the
-//! operator to the nodes, and the gateway key authenticates the gateway.
+//! operator to the nodes, and the gateway key authenticates the gateway, the HTTP API in front of
+//! them. A key's Secret holds its seed, the 32 bytes from which the key pair is derived.
+//!
+//! The chain is the ledger, and creating its genesis bootstraps it. The genesis, the admin key and
+//! the volumes can outlive the CretoCluster, so that a later one of the same name adopts the chain.
+//! The annotations on the genesis ConfigMap tell that one what the lost status would have told it.
 //!
 //! Invariant: keys and genesis are only ever created, so an existing one is never overwritten.
 
@@ -37,7 +42,8 @@ use std::collections::BTreeMap;
 const MAX_VERSION_CHARS: usize = 64;
 
 /// Returns the metadata of an object that is created once. Until the chain is bootstrapped, the
-/// object is garbage-collected with the CretoCluster.
+/// object is garbage-collected with the CretoCluster. `set_retention` later removes that owner
+/// reference from the parts that are to outlive it.
 pub(super) fn metadata(view: &ClusterView, name: &str) -> ObjectMeta {
     let mut metadata = retained(&view.cluster, name);
     metadata
@@ -47,6 +53,7 @@ pub(super) fn metadata(view: &ClusterView, name: &str) -> ObjectMeta {
     ObjectMeta { owner_references: Some(vec![owner(&view.cluster)]), ..metadata }
 }
 
+/// Generates the admin key. Returns no Event if its Secret exists already.
 pub(super) async fn create_admin_key(
     client: &Client,
     view: &ClusterView,
@@ -67,6 +74,7 @@ pub(super) async fn create_admin_key(
     }))
 }
 
+/// Generates the control key. Returns no Event if its Secret exists already.
 pub(super) async fn create_control_key(
     client: &Client,
     view: &ClusterView,
@@ -96,6 +104,7 @@ pub(super) async fn create_gateway_key(
     let name = view.cluster.names.gateway_key();
     match create_key(client, view, &name).await? {
         Some(_) => Ok(None),
+        // The plan found no usable key, and yet a Secret has the name.
         None => Err(StepError::NoKey(name)),
     }
 }
@@ -140,14 +149,15 @@ pub(super) async fn create_genesis(
     keep_genesis(client, view, &SignedGenesis { genesis: genesis.clone(), signatures }).await
 }
 
-/// Verifies a signed genesis, and stores it.
+/// Verifies a signed genesis, and stores it. It is also a step of its own, for a genesis that
+/// several owners have signed.
 pub(super) async fn keep_genesis(
     client: &Client,
     view: &ClusterView,
     signed: &SignedGenesis,
 ) -> Result<Option<Notice>, StepError> {
     // A stored genesis can never be corrected, so an invalid one must fail here. Two pods may have
-    // attested the same key, for example.
+    // presented the same key, for example.
     signed.verify(&MlDsa87).map_err(StepError::Genesis)?;
     if !store_genesis(client, view, signed, &view.cluster.uid).await? {
         return Ok(None);
@@ -194,7 +204,8 @@ pub(super) async fn restore_genesis(
 }
 
 /// Creates the genesis ConfigMap. Returns false if it exists already, in which case the next
-/// reconcile adopts it.
+/// reconcile adopts it. `created_for` is the UID of the CretoCluster that bootstraps, or once
+/// bootstrapped, the chain.
 async fn store_genesis(
     client: &Client,
     view: &ClusterView,
@@ -213,8 +224,8 @@ async fn store_genesis(
         annotations.insert(IMAGE.to_string(), image.to_owned());
     }
 
-    // Only a new chain records the restore request. If the genesis was recovered from the nodes,
-    // the spec may no longer say what was restored.
+    // Only a new chain records the restore request, which says from which backup it starts. If the
+    // genesis was recovered from the nodes, the spec may no longer say what was restored.
     let is_new_chain = view.genesis == GenesisConfigMap::Missing;
     if let Some(request) = recovery::annotation(view)
         && is_new_chain
@@ -222,7 +233,11 @@ async fn store_genesis(
         annotations.insert(RESTORED_FROM.to_string(), request);
     }
 
+    // The safeguards are the protections in force, such as the encryption of backups. They bind a
+    // CretoCluster that adopts the chain.
     annotations.insert(SAFEGUARDS.to_string(), json!(view.cluster.safeguards).to_string());
+    // Record the release that the nodes ran at the bootstrap. The status has it if the genesis is
+    // being recreated. For a new chain, a node reports it.
     let attested = view.reports.values().find_map(|report| match report {
         Report::Attested(node) => Some(&node.version),
         _ => None,

@@ -3,6 +3,17 @@
 //! An owner is a party that runs some of the validators and holds one of the admin keys. Owners
 //! exchange files (offers, signatures, reconfigurations) through a ConfigMap with one entry per
 //! file.
+//!
+//! A chain is a replicated ledger, and its validators are the nodes that vote. Its genesis is the
+//! document that names the first validators and admin keys. Each owner's operator takes three steps
+//! to create it:
+//!
+//! 1. It publishes its offer. People copy each owner's files into the ConfigMaps of the others.
+//! 2. It builds the genesis from all offers, signs it, and publishes the signature.
+//! 3. It stores the genesis once enough owners have signed. The module `bootstrap` does that.
+//!
+//! The module `membership` uses `write` for the files of a reconfiguration, which is a later change
+//! of the validators or admins.
 
 use super::{Notice, StepError, api_error, bootstrap::metadata, created_by, merging, sign::sign};
 use crate::cluster::{observe::Observation, view::ClusterView};

@@ -1,7 +1,7 @@
 //! Generates the gateway's self-signed CA, and the TLS certificates that it issues.
 //!
-//! The plan decides when one is due. Key generation is random, so it happens here, in the apply
-//! stage.
+//! The gateway is the ledger's HTTP API. The plan decides when a certificate is due. Key generation
+//! is random, so it happens here, in the apply stage.
 
 use crate::cluster::plan::components::certificate::SKEW;
 use anyhow::Result;
@@ -28,6 +28,7 @@ fn parameters(
 ) -> Result<CertificateParams> {
     let mut parameters = CertificateParams::new(hosts)?;
     parameters.distinguished_name.push(DnType::CommonName, name);
+    // The Unix epoch plus an offset converts the timestamp into the time type of `rcgen`.
     parameters.not_before = date_time_ymd(1970, 1, 1) + (now.as_duration() - SKEW).unsigned_abs();
     parameters.not_after = parameters.not_before + Duration::from_secs(days * 86_400);
     Ok(parameters)
@@ -37,6 +38,7 @@ fn parameters(
 /// match the existing CA.
 fn ca_parameters(now: Timestamp) -> Result<CertificateParams> {
     let mut parameters = parameters("Creto gateway CA", &[], now, CA_DAYS)?;
+    // A path length of 0 lets the CA sign server certificates, but no further CA.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     Ok(parameters)
@@ -44,6 +46,8 @@ fn ca_parameters(now: Timestamp) -> Result<CertificateParams> {
 
 /// Issues a server certificate for `hosts`. Returns the certificate and its new key, as PEM.
 pub(crate) fn issue(ca_key: &str, hosts: &[String], now: Timestamp) -> Result<(String, String)> {
+    // The issuer is rebuilt from the fixed parameters and the stored key, so the CA's own
+    // certificate is not needed.
     let issuer = Issuer::new(ca_parameters(now)?, KeyPair::from_pem(ca_key)?);
 
     let mut parameters = parameters("Creto gateway", hosts, now, CERTIFICATE_DAYS)?;

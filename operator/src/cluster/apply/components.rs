@@ -3,6 +3,15 @@
 //!
 //! Secrets are written first, and the results go into the snapshot from which the other writes are
 //! planned. A failed write stops only its own component.
+//!
+//! The archiver copies the ledger to a bucket, and the history reader serves old records from
+//! there. Most writes go to the API server. Three go to the nodes, the ledger's own servers, to
+//! which the operator authenticates with the control key:
+//!
+//! - The archiver's key, so that they let it read their records.
+//! - The watermark, which says which records a verified backup holds, so that they may delete
+//!   (prune) them.
+//! - Admin events, which log changes of the cluster's settings in the ledger itself.
 
 use super::{StepError, api_error, certificate, put, remove};
 use crate::{
@@ -36,7 +45,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
+/// How long the ledger may still accept the admin events of one request.
 const ADMIN_EVENT_VALIDITY_MS: u64 = 30_000;
+/// How long the operator waits for the nodes to confirm that they are stored.
 const ADMIN_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client with the control key for each running node, by pod name.
@@ -49,7 +60,8 @@ pub(crate) struct ApplyResult {
     pub(crate) notices: Vec<Notice>,
     /// The nodes' responses to the watermark, which limits how far they may prune their records.
     pub(crate) pruning: Vec<(String, PruningStatus)>,
-    /// Whether the schedule has changed since the snapshot.
+    /// Whether an object of the backup schedule was applied, so that the snapshot of it is
+    /// outdated.
     pub(crate) changed_schedule: bool,
 }
 
@@ -113,6 +125,7 @@ async fn write_secret(
         }
     };
 
+    // With the version, the patch fails if the Secret has changed since the snapshot.
     secret.metadata.resource_version = live.and_then(Secret::resource_version);
     let written = match live {
         Some(_) => api.patch(name, &PatchParams::default(), &Patch::Merge(secret)).await,
@@ -158,6 +171,7 @@ pub(crate) async fn apply(
     applied
 }
 
+/// Performs one write, and adds its Event or the nodes' responses to `applied`.
 async fn execute(
     client: &Client,
     connector: &dyn Connector,
@@ -204,6 +218,7 @@ async fn execute(
     Ok(())
 }
 
+/// Returns a client for each running node. Fails if the control key or the pods were not read.
 fn node_clients(
     connector: &dyn Connector,
     cluster: &Cluster,
@@ -218,7 +233,8 @@ fn node_clients(
     Ok(pods.filter_map(|pod| Some((pod.name_any(), client(running_ip(pod)?)))).collect())
 }
 
-/// Sends the watermark to all nodes. Returns the pruning status of those that respond in time.
+/// Sends the watermark to all nodes. `None` withdraws it. Returns the pruning status of those that
+/// respond in time. The others get the watermark with the next check of the backups.
 async fn set_watermark(nodes: Nodes, watermark: Option<Watermark>) -> Vec<(String, PruningStatus)> {
     let request = &SetWatermark { source: WatermarkSource::Backup, watermark };
     let requests = nodes.into_iter().map(|(pod, client)| async move {
@@ -238,19 +254,23 @@ async fn authorize(nodes: Nodes, reader: Option<Hash>) -> Result<()> {
         anyhow::Ok(())
     });
 
+    // One success suffices, and so does having no running node. The request is repeated with later
+    // checks anyway, because a node forgets it when it restarts.
     let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
     result.map_err(|error| anyhow!("no node has admitted the archiver: {error}"))
 }
 
 /// Records `events` in the ledger's admin topic.
 ///
-/// All nodes get the same payloads, because a Byzantine one may confirm what it has dropped.
+/// The events go to all nodes, because a Byzantine (lying) one may confirm what it has dropped. All
+/// get the same random idempotency `key` and the same expiry, so the ledger stores each event once.
 async fn log_admin_events(
     clients: Nodes,
     clock: &Clock,
     cluster: &Cluster,
     events: Vec<Map<String, Value>>,
 ) -> Result<()> {
+    // The ledger stores nothing unless enough validators currently vote (participate).
     let quorum = cluster.status.quorum.as_ref().context("the quorum is unknown")?;
     ensure!(quorum.participating >= quorum.required, "the chain has no quorum");
 
@@ -261,8 +281,9 @@ async fn log_admin_events(
         client.log_admin_events(request).await.context(pod)
     };
 
-    // One confirmation more than nodes may be faulty includes an honest one. An owner of only a
-    // part of the validators cannot require more confirmations than it has nodes.
+    // At most `fault_tolerance` nodes lie, so one more confirmation includes an honest node's. But
+    // other owners may run some of the validators, so no more are required than there are nodes
+    // here. At least one always is.
     let needed = usize::try_from(quorum.fault_tolerance + 1)?.min(clients.len()).max(1);
     let requests: Vec<_> = clients.into_iter().map(send).collect();
     timeout(ADMIN_EVENT_TIMEOUT, confirm(requests, needed))

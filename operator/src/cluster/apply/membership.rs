@@ -1,10 +1,51 @@
 //! Applies the steps that change a chain's validators or admins. No other code in the operator
 //! signs a reconfiguration.
 //!
-//! A reconfiguration needs the signatures of the admin keys, and the consent of each key that it
-//! concerns. Once the chain executes it, the next epoch begins: an epoch is a period with fixed
-//! validators and admins. If the chain has several owners, they exchange their signatures as files.
-//! A node that is to join first copies the chain as a learner, without a vote.
+//! A chain is a replicated ledger, and its validators are the nodes that vote, each with a key of
+//! its own. A reconfiguration is a signed change of them, of the admin keys or of the protocol
+//! version. Once the chain executes it, the next epoch begins: an epoch is a period with fixed
+//! validators and admins. A node that is to join first copies the chain as a learner, without a
+//! vote.
+//!
+//! # Which key signs what
+//!
+//! A reconfiguration carries two kinds of signatures, over different messages:
+//!
+//! - The admins of the current epoch authorize it. They sign `signing_message`, which covers the
+//!   change and its expiry. The admin policy lists their keys, and how many have to sign.
+//! - Each key that the change concerns consents to it. It signs `consent_message`, which covers the
+//!   change but not the expiry. A node signs with its own key when the operator asks it.
+//!
+//! The keys that have to consent are:
+//!
+//! - For a node that joins: its key.
+//! - For a validator's key rotation: its new key and its old one.
+//! - For a change of the admins: each admin key that is new.
+//! - For a protocol upgrade: the key of every validator.
+//! - For a removal: none.
+//!
+//! `sign` always uses the admin key that the spec configures, which is normally a current admin's.
+//! The exception is a rotation of the admin key. The spec then configures the next key, so `sign`
+//! yields the consent. The current key, here called the former one, authorizes the change through
+//! `sign_as_former`.
+//!
+//! # One owner or several
+//!
+//! An owner is a party with its own operator, validators and admin key. With one owner,
+//! `reconfigure` collects the consents, signs and submits in one step. Several owners exchange
+//! files through a ConfigMap first:
+//!
+//! 1. The proposer signs, and writes the proposal, called an order (`request_signatures`).
+//! 2. Each other owner signs that, and writes an approval (`sign_reconfiguration`).
+//! 3. Once there are enough, the plan puts them into `Reconfiguration::signed`, and the proposer
+//!    submits the result (`reconfigure`).
+//!
+//! # Types
+//!
+//! `Reconfiguration` is the plan's request, and its `ReconfigurationKind` may still lack a key that
+//! has to be fetched. `Change` is the complete change. `Reconfig` adds the epoch and the expiry,
+//! and is what the admins sign. `SignedReconfig` adds all signatures, and is what the nodes
+//! receive.
 
 use super::{
     Notice, StepError, api_error,
@@ -39,8 +80,8 @@ use std::{
 };
 use tracing::debug;
 
-/// How long a reconfiguration is valid. After that it can no longer take effect, and the operator
-/// may submit another one.
+/// How long a reconfiguration of a single owner is valid. After that it can no longer take effect,
+/// and the operator may submit another one.
 pub(super) const RECONFIGURATION_VALIDITY: Duration = Duration::from_secs(15);
 /// How long a reconfiguration that several owners sign is valid. This is an hour less than the
 /// chain allows, because the chain's clock may be behind ours.
@@ -51,7 +92,8 @@ const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A change with all consents, which lacks only the admins' signatures.
 struct ConsentedChange {
     change: Change,
-    /// The new node's statement that it follows the chain.
+    /// For a node that joins, its statement that it follows the chain, shown by a recent hash of
+    /// it.
     ready: Option<Ready>,
     /// The signatures of the keys that the change concerns.
     consents: Vec<Signature>,
@@ -94,6 +136,9 @@ async fn collect_consents(
     };
 
     match &reconfiguration.change {
+        // A removal, a protocol upgrade, or the joining of a machine outside of Kubernetes, whose
+        // consent the validators fetch themselves. With several owners, the consents came in their
+        // files.
         ReconfigurationKind::Change(change) => {
             let consents = match &reconfiguration.signed {
                 Some(signed) => signed.consents.clone(),
@@ -101,11 +146,14 @@ async fn collect_consents(
             };
             Ok(ConsentedChange { change: change.clone(), ready: None, consents })
         }
+        // One of our nodes becomes a validator. It consents with its own key.
         ReconfigurationKind::Joins(change, node) => {
             let consent = nodes.consent(node, reconfiguration.epoch, change).await;
             let (ready, consent) = consent.map_err(to_rejection(node))?;
             Ok(ConsentedChange { change: change.clone(), ready, consents: vec![consent] })
         }
+        // Owners join or leave, which changes the admin policy. Those who join send their consents
+        // as files, so there are none yet when the change is proposed.
         ReconfigurationKind::Owners(admins) => {
             let signed = reconfiguration.signed.as_ref();
             let consents = signed.map(|signed| signed.consents.clone()).unwrap_or_default();
@@ -115,11 +163,13 @@ async fn collect_consents(
                 consents,
             })
         }
+        // A validator rotates its key. Its node supplies the next key, and consents with both.
         ReconfigurationKind::NewKey(id, node) => {
             let next = nodes.rotate(node, reconfiguration.epoch, *id).await;
             let (key, consents) = next.map_err(to_rejection(node))?;
             Ok(ConsentedChange { change: Change::Rotate { id: *id, key }, ready: None, consents })
         }
+        // `key` replaces our admin key. The new policy is the current one with that entry swapped.
         ReconfigurationKind::NewAdmin(key) => {
             let mut admins = epoch.validators.admins.clone();
             let (former, _) = former_admin(client, &observation.view.cluster, &admins).await?;
@@ -127,18 +177,23 @@ async fn collect_consents(
                 admin.clone_from(key);
             }
 
-            // The next admin key consents. `reconfigure` has the former one sign afterwards.
+            // The next admin key consents: it is the configured key, and `admins` now includes it.
+            // `signed` has the former key authorize the change afterwards. A consent does not cover
+            // the expiry, so 0 is a placeholder. `None` stands for `ready`, which only a joining
+            // node has.
             let change = Change::RotateAdmins(admins.clone());
             let message = Reconfig::new(reconfiguration.epoch, 0, change.clone());
             let message = message.consent_message(epoch.chain, None);
             let signatures = sign(client, observation, &admins, &message).await?;
+            // `sign` pairs a signature with its key's position in the policy. A consent needs none.
             let consents = signatures.into_iter().map(|(_, signature)| signature).collect();
             Ok(ConsentedChange { change, ready: None, consents })
         }
     }
 }
 
-/// Returns the observed admin key, and the epoch in which it signs.
+/// Returns the public admin key that the spec configures, and the current epoch, as far as the
+/// operator has verified it (the proven one).
 fn key_and_epoch(observation: &Observation) -> Result<(&PublicKey, &ProvenEpoch), StepError> {
     match (&observation.view.admin_key, observation.view.epoch.as_deref()) {
         (AdminKey::Present { key, .. }, Some(epoch)) => Ok((key, epoch)),
@@ -156,7 +211,10 @@ fn valid_for(
     Reconfig::new(reconfiguration.epoch, clock.now_ms().saturating_add(milliseconds), change)
 }
 
-/// Signs a reconfiguration with the admin key, unless enough owners have signed it already.
+/// Adds the expiry and the admins' authorization to a change.
+///
+/// If several owners have signed it already, their signatures and expiry are kept, and only the
+/// consents and `ready` are filled in. Otherwise the chain's current admin key signs now.
 async fn signed(
     client: &Client,
     observation: &Observation,
@@ -184,7 +242,7 @@ async fn signed(
 /// Signs a reconfiguration as its proposer, and writes it into a file for the other owners.
 ///
 /// A new node is not asked yet whether it is ready, because its statement is only valid for a
-/// minute.
+/// minute, and the owners may take days.
 pub(super) async fn request_signatures(
     client: &Client,
     observation: &Observation,
@@ -195,6 +253,8 @@ pub(super) async fn request_signatures(
         ReconfigurationKind::Joins(change, _) | ReconfigurationKind::Change(change) => {
             change.clone()
         }
+        // These kinds have no `Change` yet, and `collect_consents` builds it. Its consents are
+        // dropped, because `reconfigure` collects them again when it submits.
         ReconfigurationKind::NewKey(..)
         | ReconfigurationKind::NewAdmin(_)
         | ReconfigurationKind::Owners(_) => {
@@ -204,6 +264,8 @@ pub(super) async fn request_signatures(
 
     let reconfig = valid_for(&observation.clock, SIGNED_WITHIN_MS, reconfiguration, change);
     let message = reconfig.signing_message(epoch.chain);
+    // `policy_with` returns the chain's admin policy. For a key that is no admin's yet, it returns
+    // a policy of that key alone.
     let admins = sign(client, observation, &policy_with(key, epoch), &message).await?;
     // `sign` returns no signature if the policy does not include this owner's key.
     if admins.is_empty() {
@@ -230,6 +292,9 @@ pub(super) async fn sign_reconfiguration(
     reconfiguration: &Reconfig,
 ) -> Result<Option<Notice>, StepError> {
     let (key, epoch) = key_and_epoch(observation)?;
+    // `share_of` selects what this owner signs. An admin authorizes the reconfiguration under the
+    // current policy, and adds its validators' consents if it is a protocol upgrade. A key that is
+    // only joining the admins signs a consent under the next policy.
     let (admins, message) = share_of(key, reconfiguration, epoch);
     let signatures = sign(client, observation, admins, &message).await?;
     let approval = if epoch.validators.admins.holds(key) {
@@ -286,6 +351,7 @@ pub(super) async fn reconfigure(
         let polls =
             join_all(validators.iter().map(|validator| nodes.identify(validator.address))).await;
         let in_next_epoch = validators.iter().zip(polls).filter(|(validator, poll)| {
+            // A response counts only if the node proves the key of the validator that was asked.
             let Ok((key, status)) = poll else { return false };
             *key == validator.key && status.epoch > reconfiguration.epoch.0
         });
@@ -325,6 +391,8 @@ async fn submit(
         matches!(response, Err(NodeError::Control(ControlError::Refused { .. })))
     };
     let all_rejected = responses.iter().all(is_rejection);
+    // The two errors differ for the caller: only after a rejection is it certain that no
+    // reconfiguration is in flight, so that pods may be replaced.
     if responses.iter().all(Result::is_err)
         && let Some(source) = responses.into_iter().find_map(Result::err)
     {
@@ -340,8 +408,8 @@ async fn submit(
 
 /// Tells the validators to let these learners copy the chain.
 ///
-/// A validator that does not respond is told in the next reconcile. Any other one will do
-/// meanwhile.
+/// A validator that does not respond is told in the next reconcile. Meanwhile a learner can copy
+/// from any other one, so a failure is only logged.
 pub(super) async fn admit_learners(
     observation: &Observation,
     members: &[Contact],
@@ -357,7 +425,8 @@ pub(super) async fn admit_learners(
     Ok(())
 }
 
-/// Records on the genesis ConfigMap which pods are validators.
+/// Records on the genesis ConfigMap which pods are validators. The genesis, the document that
+/// started the chain, names only the first ones.
 pub(super) async fn note_validators(
     client: &Client,
     cluster: &Cluster,
@@ -383,7 +452,8 @@ pub(super) async fn note(
     Ok(())
 }
 
-/// Labels a volume claim as retired in the given epoch, or removes the label.
+/// Labels the volume claim of a validator that left as retired. `retired` is the first epoch
+/// without that validator, or `None` to remove the label from a claim that is in use again.
 pub(super) async fn mark_volume(
     client: &Client,
     namespace: &str,

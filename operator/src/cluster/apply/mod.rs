@@ -5,9 +5,12 @@
 //! pod is removed only by its UID, and is evicted rather than deleted if the quorum depends on it.
 //! So a second operator, or this one after a crash, does no harm.
 //!
-//! Each variant of [`Step`] says what it does. The genesis is the signed document that starts a
-//! chain. A reconfiguration changes the chain's validators or admins. The admin key signs both,
-//! whereas the control key authenticates the operator to the nodes.
+//! Each variant of [`Step`] says what it does. A chain is the ledger that the nodes (the
+//! StatefulSet's pods) replicate. Its validators are the nodes that vote, and it makes progress
+//! only while a quorum of them runs. The gateway is the HTTP API in front of them. The genesis is
+//! the signed document that starts a chain. A reconfiguration changes the chain's validators or
+//! admins, and so begins the next epoch. The admin key signs both, whereas the control key
+//! authenticates the operator to the nodes.
 
 mod bootstrap;
 mod ceremony;
@@ -135,7 +138,7 @@ pub enum StepError {
         limit = RECONFIGURATION_VALIDITY.as_secs()
     )]
     NotExecuted(String),
-    /// The signer of the admin key gave no signature.
+    /// The external service that holds the admin key gave no signature.
     #[error("the signer {url} of the admin key gave no signature: {source}; retrying")]
     Signer {
         /// The signer's URL.
@@ -160,7 +163,7 @@ pub enum StepError {
     /// control key. The next reconcile reads the keys and plans again.
     #[error("the admin key or the control key changed meanwhile; retrying")]
     AdminKeyChanged,
-    /// The nodes' attestations do not make a valid genesis.
+    /// The keys and proofs that the nodes presented do not make a valid genesis.
     #[error(
         "no genesis is created, because it would not be valid: {0}; two pods with one key share a \
         copied volume: delete the volume of one of them, and its pod"
@@ -205,9 +208,11 @@ pub async fn apply(
         Step::Apply { desired, .. } => {
             put(client, namespace, desired, observation.view.live.get(&desired.key)).await
         }
+        // The claim template is immutable, so a change needs a new StatefulSet. The pods stay.
         Step::RecreateStatefulSet { desired, uid } => {
             put::recreate(client, namespace, desired, uid).await
         }
+        // Marks a pod as up to date, so that a change of the template does not restart it.
         Step::StampPod { pod, patch } => {
             let key = Key { kind: Kind::Pod, name: pod.clone() };
             let patched = crate::api::patch(client, namespace, &key, patch).await;
@@ -217,6 +222,7 @@ pub async fn apply(
             remove(client, namespace, key, uid).await?;
             Ok(None)
         }
+        // Decides whether the genesis, the admin key or a volume outlives the CretoCluster.
         Step::SetRetention { part, goes: delete_with_cluster } => {
             set_retention(client, &observation.view.cluster, part, *delete_with_cluster).await?;
             Ok(None)
@@ -231,6 +237,7 @@ pub async fn apply(
         Step::WriteOffer(offer) => write_offer(client, &observation.view, offer).await,
         Step::SignGenesis(genesis) => sign_genesis(client, observation, genesis).await,
         Step::KeepGenesis(genesis) => keep_genesis(client, &observation.view, genesis).await,
+        // The ConfigMap of a running chain was deleted, and a node has supplied its copy.
         Step::RestoreGenesis { genesis, created_for } => {
             restore_genesis(client, &observation.view, genesis, created_for).await
         }
@@ -238,6 +245,7 @@ pub async fn apply(
             push_genesis(observation, to, genesis, *learner).await?;
             Ok(None)
         }
+        // Lets nodes that are to become validators copy the chain first, without a vote.
         Step::AdmitLearners { members, learners } => {
             admit_learners(observation, members, learners).await?;
             Ok(None)
@@ -260,6 +268,8 @@ pub async fn apply(
         Step::Reconfigure(reconfiguration) => {
             reconfigure(client, observation, reconfiguration).await
         }
+        // With several owners, one proposes a reconfiguration and the others sign it, before it is
+        // submitted with `Reconfigure`.
         Step::RequestSignatures(reconfiguration) => {
             request_signatures(client, observation, reconfiguration).await
         }
@@ -271,6 +281,7 @@ pub async fn apply(
             note_validators(client, &observation.view.cluster, ordinals).await?;
             Ok(None)
         }
+        // The safeguards are the protections in force, such as the encryption of backups.
         Step::NoteSafeguards(json) => {
             note(client, &observation.view.cluster, SAFEGUARDS, json).await?;
             Ok(None)
@@ -279,6 +290,7 @@ pub async fn apply(
             note(client, &observation.view.cluster, IMAGE, image).await?;
             Ok(None)
         }
+        // Labels the claim of a validator that left as retired, or removes the label.
         Step::MarkVolume { claim, retired } => {
             mark_volume(client, namespace, claim, *retired).await?;
             Ok(None)
@@ -323,8 +335,9 @@ async fn push_genesis(
     let nodes = node_client(observation)?;
     let what = || format!("sending {} the genesis", to.pod);
 
-    // If clients must not reach the nodes directly, the client port is restricted to one key
-    // first, so that it is never open on a running node.
+    // If clients must not reach the nodes directly, the client port is restricted to one key first,
+    // so that it is never open on a running node. That key is the gateway's, or one that nobody has
+    // if every client is to be refused.
     if let Some(only_client) = crate::cluster::plan::initial_key(&observation.view) {
         let restricted = nodes.admit_gateway(to, Some(only_client)).await;
         restricted.map_err(|source| StepError::Node { what: what(), source })?;

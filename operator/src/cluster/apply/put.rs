@@ -2,6 +2,11 @@
 //!
 //! An object is replaced rather than patched, so that fields that somebody added are reverted too.
 //! Manual edits, changes by admission webhooks and a competing operator are reported as Events.
+//!
+//! Two hashes in annotations tell a manual edit from a change of the spec. One is of the desired
+//! object as the operator rendered it. The other, `ADMITTED`, is of what the API server stored for
+//! it. An outdated object counts as `edited` if the operator still renders the same as at its last
+//! write.
 
 use super::{Notice, StepError, api_error, created_by, merging};
 use crate::{
@@ -27,7 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// if there is one.
 ///
 /// It then annotates the object with a hash of what the API server stored, so that any later change
-/// is detected.
+/// is detected. It returns at most one Event: about a reverted edit, or else about another
+/// operator, or else about a webhook.
 pub(crate) async fn put(
     client: &Client,
     namespace: &str,
@@ -48,6 +54,8 @@ pub(crate) async fn put(
                 api.create(&created_by(), &object).await
             }
             Some(live) => {
+                // The replacement keeps the labels and annotations of others, the fields that
+                // cannot change, and the resource version, so a concurrent write is a conflict.
                 let object = serde_json::from_value(resources::replacement(desired, live))?;
                 api.replace(name, &created_by(), &object).await
             }
@@ -103,8 +111,9 @@ pub(super) async fn recreate(
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &kind.resource());
     let to_error = || api_error(format!("recreating {}", desired.key));
 
-    // A dry run first, so that nothing is deleted that cannot be recreated. Validation and
-    // admission come before the check of the name, and deleting the old object frees its quota.
+    // A dry run first, so that nothing is deleted that cannot be recreated. Two errors are
+    // expected. "Already exists" means that the object has passed validation and admission, which
+    // come before the check of the name. An exceeded quota is freed by deleting the old object.
     let dry_run = PostParams { dry_run: true, ..created_by() };
     match api.create(&dry_run, &serde_json::from_value(desired.object.clone())?).await {
         Err(kube::Error::Api(status))
@@ -121,6 +130,7 @@ pub(super) async fn recreate(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    // The old object is still terminating. A later reconcile creates the new one.
     Ok(None)
 }
 
@@ -172,7 +182,8 @@ fn edit_notice(
 }
 
 /// Returns the Event about another operator, if the write has overwritten its object. The
-/// NetworkPolicy of the control port names the namespace of the operator that wrote it last.
+/// NetworkPolicy of the control port, on which the nodes take the operator's requests, names the
+/// namespace of the operator that wrote it last. Objects without that field yield `None`.
 fn conflict_notice(
     namespace: &str,
     desired: &DesiredObject,

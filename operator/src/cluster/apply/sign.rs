@@ -1,7 +1,19 @@
 //! Signs with the admin key, which authorizes a chain's genesis and every change of its validators.
 //!
-//! The apply stage signs with the seed from a Secret, or calls the external signer that
-//! `spec.keys.admin` names. When the admin key is replaced, the former key signs that change.
+//! The chain is the ledger, its validators are the nodes that vote, and its genesis is the document
+//! that starts it. A `policy` lists a chain's admin keys, and each signature is returned with the
+//! position of its key in that list. The keys are ML-DSA-87, a post-quantum signature scheme.
+//!
+//! The apply stage signs with the seed (the secret bytes of the key) from a Secret, or calls the
+//! external signer that `spec.keys.admin` names. That is an HTTP service that holds the key.
+//!
+//! The admin key is replaced in three steps:
+//!
+//! 1. The user configures the next key in `spec.keys.admin`, and names the holder of the chain's
+//!    current key in `replaces` (a Secret) or `replacesSigner`. The code calls that key the former
+//!    one.
+//! 2. The next key signs its consent, through `sign`.
+//! 3. The former key signs the change itself, through `sign_as_former`.
 //!
 //! Invariant: a signer's signature is used only if it verifies, and nothing else in the body of a
 //! signer's response gets into a log or a status.
@@ -24,7 +36,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Api, Client};
 use std::time::Duration;
 
-/// How long a signer may take. A reconfiguration is valid for three times as long.
+/// How long a signer may take. A reconfiguration, the signed change of the validators or admins, is
+/// valid for three times as long.
 const SIGNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size limit of a response. An error response may be longer than a signature.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
@@ -69,6 +82,7 @@ pub(super) async fn sign(
 ) -> Result<AdminSignatures, StepError> {
     let cluster = &observation.view.cluster;
     let (Some(signer), Some(key)) = (cluster.spec.keys.signer(), &cluster.signer_key) else {
+        // There is no external signer, so the observe stage has read the key from its Secret.
         let admin = observation.admin.as_ref().ok_or(StepError::AdminKeyChanged)?;
         return Ok(policy.sign(message, &[admin]));
     };
@@ -114,6 +128,7 @@ pub(super) async fn sign_as_former(
         .map_err(|source| former_admin_error(&former_signer(signer), policy, source.to_string()))
 }
 
+/// Names the external holder of the former key, for an error message.
 fn former_signer(signer: &AdminSigner) -> String {
     format!("the signer {}, which spec.keys.admin.replacesSigner names", signer.url)
 }

@@ -1,14 +1,23 @@
 //! Decides which chain the pods of a CretoCluster belong to. The plan starts from this decision,
 //! which depends only on the observed objects, never on in-memory state.
 //!
-//! A chain consists of the validators' volumes, its genesis (the signed document that names the
-//! first validators) and its admin key (which signs changes of the validators). These parts are
+//! A chain is the ledger that the validators (the voting pods) replicate, and to bootstrap it is to
+//! create it. It consists of the validators' volumes, its genesis (the signed document that names
+//! the first validators) and its admin key (which signs changes of the validators). These parts are
 //! retained or deleted together. If all exist, a new CretoCluster of the same name adopts them and
 //! the chain continues. If some are missing or left over, nothing is done, and the error names
 //! them.
 //!
 //! A chain may have several owners: parties that each run some of its validators and hold one of
 //! its admin keys. `spec.owners()` is `Some` for such a chain, which `spec.members` declares.
+//!
+//! There are three cases:
+//!
+//! 1. There is no genesis. A new chain may start, unless parts of an earlier one are left.
+//! 2. There is a genesis, and the status names its chain. The chain runs here, so a missing volume
+//!    or admin key does not block it.
+//! 3. There is a genesis that the status does not name, usually because it was retained from a
+//!    deleted CretoCluster. It is adopted only if all checks pass.
 //!
 //! Invariant: an empty chain never replaces existing data.
 
@@ -88,6 +97,7 @@ fn terminating_parts(view: &ClusterView) -> Vec<String> {
 }
 
 /// Returns the fingerprint of the control key, with which the operator authenticates to the nodes.
+/// It is `None` until that key is generated.
 fn control(view: &ClusterView) -> Result<Option<Hash>, Blocker> {
     match &view.control_key {
         Ok(fingerprint) => Ok(*fingerprint),
@@ -182,6 +192,8 @@ fn check_validator_names(view: &ClusterView, content: &Genesis) -> Result<(), Bl
 }
 
 /// Refuses a retained chain that is not the result of the restore that `spec.bootstrap` requests.
+///
+/// Otherwise a user who asks for a backup would silently get whatever chain was left behind.
 fn check_restore_request(
     view: &ClusterView,
     content: &Genesis,
@@ -190,7 +202,7 @@ fn check_restore_request(
 ) -> Result<(), Blocker> {
     let names = &view.cluster.names;
 
-    // `latest` may mean another backup now than it did for an earlier CretoCluster.
+    // The backup id `latest` may mean another backup now than it did for an earlier CretoCluster.
     let id =
         view.cluster.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.recovery.id.as_deref());
     let may_have_moved = id == Some("latest") && created_for != view.cluster.uid;
@@ -228,7 +240,8 @@ fn check_owners(view: &ClusterView, content: &Genesis, chain: &str) -> Result<()
     Ok(())
 }
 
-/// Refuses a retained chain if a validator's volume claim is of another chain, or is missing.
+/// Refuses a retained chain if a validator's volume claim is of another chain, or is missing. A
+/// claim belongs to the chain if its label `CLUSTER_UID` has the value `created_for`.
 fn check_volumes(view: &ClusterView, chain: &str, created_for: &str) -> Result<(), Blocker> {
     let names = &view.cluster.names;
 
@@ -254,7 +267,8 @@ fn check_volumes(view: &ClusterView, chain: &str, created_for: &str) -> Result<(
         .filter(|ordinal| !view.volumes.contains_key(ordinal))
         .map(|ordinal| names.volume(ordinal))
         .collect();
-    // With several owners, the others have the chain, and decide about the key of an empty volume.
+    // A missing claim is tolerated if there are several owners. The others still have the chain,
+    // and decide whether to accept the new key of a node that starts with an empty volume.
     if !missing.is_empty() && view.cluster.spec.owners().is_none() {
         return refuse(
             TerminalReason::PartsMissing,
@@ -294,9 +308,11 @@ fn check_admin_key(view: &ClusterView, content: &Genesis, chain: &str) -> AdminK
     let admins = view.epoch.as_ref().map_or(&content.admins, |epoch| &epoch.validators.admins);
     let is_admin = matches!(&view.admin_key, AdminKey::Present { key, .. } if admins.holds(key));
 
-    // `admins` may be outdated, and then an unknown key proves nothing. An owner without a
-    // validator may have been admitted in an epoch that it does not know yet. Or the status names a
-    // later epoch than the nodes have proven to this operator.
+    // `admins` may be outdated, and then a key that is not among them need not be wrong. That
+    // happens in two ways. An owner without a validator may have been admitted in an epoch that it
+    // does not know yet, which is possible until enough validators report the proven epoch as their
+    // current one (`confirms_epoch`). Or the status names a later epoch than the nodes have proven
+    // to this operator (`lacks_epochs`).
     let needs_stable_checkpoint = false;
     let may_be_new_owner = view.cluster.spec.owners().is_some()
         && !view.confirms_epoch(needs_stable_checkpoint)
@@ -312,7 +328,9 @@ fn check_admin_key(view: &ClusterView, content: &Genesis, chain: &str) -> AdminK
         _ => None,
     };
 
-    // A key that is no admin's is the next one if the spec names a key to replace, and else wrong.
+    // To replace the admin key, the user configures the new key and names the holder of the current
+    // one in `spec.keys.admin.replaces` or `replacesSigner`. So a key that is no admin's is the
+    // next one if the spec has such a field. Otherwise it is wrong.
     let next_admin = if view.cluster.spec.keys.replaces_admin() { unknown_key } else { None };
     let admin_key_lost = if let Some(key) = unknown_key
         && next_admin.is_none()
@@ -380,6 +398,8 @@ fn new_chain(view: &ClusterView) -> Result<ChainIdentity, Blocker> {
         );
     }
 
+    // A generated key counts only if it was generated for this very CretoCluster. A key that the
+    // user supplies always does.
     let has_admin_key = match &view.admin_key {
         AdminKey::Present { created_for, .. } => created_for.as_deref() == Some(uid),
         _ => false,

@@ -1,9 +1,11 @@
 //! Decides whether a retained chain is the result of the restore that `spec.bootstrap` requests.
-//! Only then may a new CretoCluster adopt it.
+//! Only then may a new CretoCluster adopt it. A chain is the cluster's ledger, and it is retained
+//! if its volumes and genesis have outlived a deleted CretoCluster of the same name.
 //!
 //! The genesis of a restored chain (the signed document that starts it) names its origin: the old
-//! chain and a checkpoint, but no backup. So the request is recorded in an annotation of the
-//! genesis ConfigMap, and a later CretoCluster must request the same.
+//! chain and the checkpoint (a signed state) from which it continues, but no backup. So the request
+//! is recorded in an annotation of the genesis ConfigMap, and a later CretoCluster must request the
+//! same.
 
 use crate::cluster::view::ClusterView;
 use cretoai_crds::Recovery;
@@ -11,7 +13,12 @@ use cretoai_types::{Genesis, REMEMBERED_MS};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-/// A restore request, as the annotation records it.
+/// A restore request, as the annotation records it. The fields are those of
+/// `spec.bootstrap.recovery`.
+///
+/// `backup` names a CretoBackup, and `id` a backup in the bucket, or is `latest`. `sequence` (a
+/// record's number) or `time` is the point at which the restore stops. `chain_hash` is the hash of
+/// the history at which the backup must end.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Request {
@@ -30,6 +37,7 @@ struct Request {
 }
 
 impl Request {
+    /// Builds the request of the spec. If that names a CretoBackup, the id comes from its status.
     fn of(view: &ClusterView, recovery: &Recovery) -> Self {
         Self {
             backup: recovery.backup.clone(),
@@ -52,6 +60,7 @@ impl Request {
             _ => self.backup.is_some() && self.backup == other.backup,
         };
 
+        // The hash is optional, so it is compared only if both requests have one.
         let hashes = self.chain_hash.as_ref().zip(other.chain_hash.as_ref());
         same_backup
             && hashes.is_none_or(|(left, right)| left.eq_ignore_ascii_case(right))
@@ -69,6 +78,7 @@ pub(crate) fn annotation(view: &ClusterView) -> Option<String> {
 /// is.
 pub(super) fn is_requested(view: &ClusterView, retained: &Genesis) -> bool {
     let Some(bootstrap) = &view.cluster.spec.bootstrap else { return true };
+    // A genesis without an origin started an empty chain, and so is the result of no restore.
     let Some(origin) = &retained.origin else { return false };
 
     let recovery = &bootstrap.recovery;
@@ -83,11 +93,15 @@ pub(super) fn is_requested(view: &ClusterView, retained: &Genesis) -> bool {
         return Request::of(view, recovery).is_same(&recorded);
     }
 
-    // Operators before 0.2.0 recorded nothing. The origin must not contradict the request.
+    // Operators before 0.2.0 recorded nothing, so the chain is accepted unless its origin
+    // contradicts the request. A restore stops at the last checkpoint that is not after the
+    // requested point. The origin may thus lie before that point, but not after it or after the
+    // `end` of the backup.
     let sequence = i128::from(origin.sequence().0);
     let end = backup.and_then(|status| status.sequence);
     let within = |bound: Option<i64>| bound.is_none_or(|bound| sequence <= i128::from(bound));
-    // The origin's time may exceed the requested one by up to `REMEMBERED_MS`.
+    // The origin's time is that of the last restored record plus `REMEMBERED_MS`, a margin that
+    // keeps old writes from executing again. The margin is removed for the comparison.
     let time_ms = i128::from(origin.time_ms.saturating_sub(REMEMBERED_MS));
     match (recovery.sequence, &recovery.time) {
         // Without a point, the whole backup is requested, so the origin must be its last record.

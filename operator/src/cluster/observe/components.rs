@@ -5,6 +5,9 @@
 //!
 //! This stage reads only what the checks that are due in this reconcile need. Secrets are read by
 //! name, never listed.
+//!
+//! The gateway is the ledger's HTTP API. Its clients' tokens are derived from a secret seed, and
+//! the client list, another Secret, records which tokens were issued.
 
 use super::{get, hosts, jobs, metadata};
 use crate::{
@@ -56,10 +59,13 @@ fn dependencies(
     let name = &names.cluster;
     let mut secrets = BTreeSet::new();
     let mut keys = BTreeSet::new();
-    // The operator keeps a second Secret as a copy of each of these, which is read too.
+    // The operator keeps a second Secret as a copy of each of these, from which it rebuilds a
+    // deleted one. The copy is read too.
     let mut with_copy = Vec::new();
     let config_map = |name| Key { kind: Kind::ConfigMap, name };
 
+    // These Secrets hold the keys that encrypt backups. The key ring keeps every such key ever
+    // used, so that old backups stay readable.
     if (due.credentials || due.archive || due.backups) && !cluster.encryption_secrets().is_empty() {
         secrets.extend(cluster.encryption_secrets());
         with_copy.push(names.key_ring());
@@ -77,6 +83,9 @@ fn dependencies(
                 .extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
         }
         if cluster.spec.backup.is_some() {
+            // These are the objects that the cluster depends on. They are read for the check of the
+            // recovery file, the copy of its keys that a person saves for a restore. The portable
+            // spec is the user's spec without defaults.
             let references = References::of(name, &cluster.portable_spec);
             secrets.extend(references.secrets);
             keys.extend(references.config_maps.into_iter().map(config_map));
@@ -84,6 +93,9 @@ fn dependencies(
     }
 
     if due.archive {
+        // The objects of both Deployments and the Secrets with their own keys are read even if
+        // archiving is off, so that they can be removed. The operator needs the control key to
+        // authorize the archiver on the nodes. The archiver uploads the client list.
         keys.extend(deployments::archiver_keys(names));
         keys.extend(deployments::history_keys(names));
         with_copy.extend([names.archiver(), names.history()]);
@@ -98,6 +110,7 @@ fn dependencies(
     }
 
     if due.backups {
+        // Only the objects' keys are used, so the image is left empty.
         keys.extend(schedule::objects(cluster, settings, "").into_iter().map(|object| object.key));
         secrets.insert(names.control_key());
     }
@@ -119,7 +132,8 @@ async fn read_secrets(
     join_all(reads).await.into_iter().collect()
 }
 
-/// Returns the Secrets of the clients that are in the stored list, but no longer in the spec.
+/// Returns the Secrets of the clients that are in the stored list, but no longer in the spec. They
+/// are recognized by not having been read yet. A list that cannot be read or decoded yields none.
 fn removed_clients(cluster: &str, snapshot: &Snapshot) -> BTreeSet<String> {
     let lists = [list_secret(cluster), copy_of(&list_secret(cluster))];
     let lists =
@@ -190,6 +204,7 @@ pub(crate) async fn observe(
     }
 
     if snapshot.due.metadata {
+        // Each attempt to upload a backup has a Secret of its own, numbered from 0.
         let uploads = snapshot.backups().into_iter().flatten().flat_map(|backup| {
             let failures = backup.status.as_ref().map_or(0, |status| status.failures.len());
             (0..=failures).map(|number| upload_name(&backup.name_any(), number))
@@ -203,6 +218,7 @@ pub(crate) async fn observe(
         poll_archive(connector, cluster, &mut snapshot).await;
     }
 
+    // The CronJob is in the snapshot only if the check of the backups is due.
     if let Ok(Some(cron_job)) = snapshot.object(&schedule::key(cluster))
         && let Some(uid) = cron_job["metadata"]["uid"].as_str()
         && let Some(Ok(pods)) = &snapshot.pods
@@ -235,11 +251,15 @@ async fn poll_gateways(
     let pods = match snapshot.pods(&gateway_managed_selector(&cluster.names)) {
         Ok(pods) => pods,
         Err(error) => {
+            // The pods are unknown, so a stand-in without any protective rule is added. It holds
+            // back new access of clients that needs a rule, such as storing only digests or logging
+            // reads.
             let mut unknown = Gateways::new(cluster, Some(error.to_string()));
             unknown.protections.push(("the gateway".to_owned(), Protection::default()));
             return unknown;
         }
     };
+    // If the Nodes could not be checked, the last status says which of them do not respond.
     let lost = match &snapshot.lost_hosts {
         Some(lost) => lost.keys().map(String::as_str).collect(),
         None => lost_nodes(&cluster.status),
@@ -268,7 +288,9 @@ async fn poll_gateways(
         gateways.add(pod, report, &lost);
     }
 
-    // A pod that has not reported may still come to serve clients, with the rules in its spec.
+    // Collect the rules of every pod that could admit a client. One that has responded still
+    // serves, even if it is terminating. A pod that has not reported may still come to serve
+    // clients, with the rules in its spec.
     for pod in pods {
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         let has_ended = pod.metadata.deletion_timestamp.is_some()
@@ -283,6 +305,10 @@ async fn poll_gateways(
 }
 
 /// Adds the status responses of the archiver and the history reader to `snapshot`.
+///
+/// Besides its progress, the archiver reports successors, which are chains that were restored from
+/// this one. With anchoring, it also reports on the ledger's hashes that it signs for outside
+/// witnesses.
 async fn poll_archive(connector: &dyn Connector, cluster: &Cluster, snapshot: &mut Snapshot) {
     let Some(spec) = cluster.continuous() else { return };
     let mut routes = vec![

@@ -33,7 +33,8 @@ async fn events(
     }
 }
 
-/// Returns when an Event last occurred.
+/// Returns when an Event last occurred. Which of the three fields is set depends on the API with
+/// which it was written.
 fn time(event: &KubeEvent) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.clone());
     let first = event.event_time.as_ref().map(|time| time.0);

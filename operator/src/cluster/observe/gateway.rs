@@ -1,9 +1,14 @@
 //! Observes the gateway, the HTTP API in front of the validators: its configuration warnings, and
 //! whether any of its pods remains while the cluster drains.
 //!
-//! The warnings are scraped from its metrics, because only the gateway parses the token file. Their
-//! count decides nothing, so a failed scrape is not an error. Like all traffic to pods, the scrape
-//! bypasses proxies.
+//! A cluster drains before it hibernates: it refuses clients until its last record is archived, and
+//! only then stops its pods. The drain waits for the gateway's pods to go.
+//!
+//! A warning is an OIDC entry of the token file that trusts a shared issuer, one that signs tokens
+//! for many organizations, without naming a claim that identifies the user's own. Only older
+//! gateways load such an entry. The warnings are scraped from the gateway's metrics, because only
+//! the gateway parses the token file. Their count decides nothing, so a failed scrape is not an
+//! error. Like all traffic to pods, the scrape bypasses proxies.
 
 use super::labelled;
 use crate::{
@@ -14,10 +19,12 @@ use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client};
 use std::{net::SocketAddr, time::Duration};
 
+/// The start of the metric's line. The space excludes metrics with a longer name.
 const METRIC: &str = "cretoai_api_config_warnings ";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Records in `view` how many OIDC entries admit every customer of a shared issuer.
+/// Records in `view` how many OIDC entries admit every customer of a shared issuer. The count is
+/// `None` if no pod could be scraped, and 0 without a token file.
 pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(), kube::Error> {
     let api = view.cluster.spec.api.as_ref();
     let has_tokens = api.is_some_and(|api| api.tokens.is_some());
@@ -60,7 +67,8 @@ async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, 
 }
 
 /// Returns true if a draining cluster still has a gateway pod. A terminating pod counts, because it
-/// serves for a while, unless it is overdue: one on a lost Node never disappears.
+/// serves for a while, unless it is overdue, which is a minute past its grace period: one on a lost
+/// Node never disappears.
 pub(super) async fn remains(
     client: &Client,
     cluster: &Cluster,

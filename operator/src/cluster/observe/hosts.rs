@@ -13,7 +13,8 @@ use kube::{Api, Client, ResourceExt};
 use std::collections::BTreeMap;
 
 /// Returns the Node of a pod that has not finished, and is terminating or not ready. Kubernetes
-/// marks all pods of a lost Node as not ready, so no other Node needs to be read.
+/// marks all pods of a lost Node as not ready, so a Node whose pods are all ready does not need to
+/// be read.
 fn suspected_host(pod: &Pod) -> Option<&String> {
     let status = pod.status.as_ref()?;
     let is_finished = matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"));
@@ -28,13 +29,15 @@ fn suspected_host(pod: &Pod) -> Option<&String> {
     pod.spec.as_ref()?.node_name.as_ref()
 }
 
+/// Returns true if the Node's kubelet has stopped reporting. `Ready=False` does not count, because
+/// the kubelet reports that itself.
 fn is_unreachable(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
 }
 
-/// Returns the lost Nodes, each with its pods. Without permission to get Nodes, a pod that is
-/// overdue to terminate is the only sign of one.
+/// Returns the lost Nodes, each with its pods. Without permission to get Nodes, the only sign of
+/// one is an overdue pod: one that still exists a minute after its grace period.
 pub(crate) async fn lost(
     client: &Client,
     pods: &[Pod],

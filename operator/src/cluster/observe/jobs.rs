@@ -1,5 +1,9 @@
 //! Reads the Jobs of backups, restores and searches for the observe stage, together with the Events
 //! that say why they do not start.
+//!
+//! A search is the Job that looks for an earlier ledger of the cluster in its backup bucket. The
+//! CronJob is the one that schedules backups. An `ObservedJob` is a Job with its pods, its result
+//! (`run`), and a `blocker`: why a pod is not created, does not start or does not terminate.
 
 use super::events::{pods_refused, start_failures};
 use crate::{
@@ -28,6 +32,8 @@ pub(crate) async fn inspect(
         return observed;
     }
 
+    // One pod's reason is enough for the message. If the Job has no pod at all, the API server may
+    // have rejected it, which shows in the Job's own Events.
     if let Some((pod, reason)) =
         start_failures(client, namespace, &observed.pods, now).await.pop_first()
     {
@@ -76,5 +82,7 @@ pub(crate) async fn scheduled(
     for job in listed.into_iter().rev() {
         jobs.push(inspect(client, &names.namespace, job, pods, now).await);
     }
+    // Despite its name, `pods_refused` works for a CronJob too: a Job that it cannot create leaves
+    // the same kind of Event, FailedCreate.
     Ok(ScheduleRuns { jobs, create_failure: pods_refused(client, &names.namespace, uid).await })
 }

@@ -1,5 +1,8 @@
 //! Reads the metadata of the objects that are created once and never applied again, such as keys
 //! and volume claims. The plan patches them when their inherited labels or annotations change.
+//!
+//! Inherited metadata is what `spec.inheritedMetadata` asks to have on all of the cluster's
+//! objects. All other objects get it when they are applied. The code calls the ones here unapplied.
 
 use crate::{
     names::{CLUSTER, MANAGER, copy_of},
@@ -18,20 +21,27 @@ use kube::{
 use std::collections::BTreeSet;
 
 /// Returns the names that the cluster's generated Secrets may have, apart from the keys of uploads.
+/// Secrets are read by name, never listed. A name too many does no harm, because the caller skips
+/// Secrets that are missing or are not the operator's.
 fn secret_names(cluster: &Cluster) -> BTreeSet<String> {
     let names = &cluster.names;
     let name = &names.cluster;
     let mut secrets = BTreeSet::from([names.admin_key(), names.control_key(), names.gateway_key()]);
+    // The operator keeps a second Secret as a copy of each of these.
     let mut with_copy = Vec::new();
 
     if let Some(api) = &cluster.spec.api {
         secrets.extend(api.tls.iter().map(|tls| tls.secret(name)));
         secrets.extend(cluster.clients().map(|client| ApiClient::secret_name(name, &client.name)));
         with_copy.extend(api.tls.iter().filter_map(|tls| tls.ca_secret(name)));
+        // The secret from which the clients' tokens are derived, and the list of issued tokens.
         with_copy.extend([seed_secret(name), list_secret(name)]);
     }
 
     if cluster.spec.backup.is_some() || cluster.status.restored.is_some() {
+        // The keys that encrypt backups, and the key of the restore's Job. Then the key ring, which
+        // keeps earlier backup keys, and the keys of the two programs that write and read the
+        // bucket: the archiver and the history reader.
         secrets.extend(cluster.encryption_secrets().into_iter().chain([restore_name(name)]));
         with_copy.extend([names.key_ring(), names.archiver(), names.history()]);
     }
@@ -56,7 +66,8 @@ pub(super) async fn unapplied(
     let mut found = Vec::new();
     for kind in [Kind::PersistentVolumeClaim, Kind::Pod, Kind::Job] {
         let listed = api(kind).list_metadata(&ListParams::default().labels(&selector)).await?;
-        // Other pods are replaced when their template changes.
+        // Of the pods, only the StatefulSet's are patched, because they are not restarted for a
+        // change of metadata. Other pods are replaced when their template changes.
         let kept = listed
             .into_iter()
             .filter(|object| kind != Kind::Pod || names.ordinal(&object.name_any()).is_some());
@@ -64,6 +75,8 @@ pub(super) async fn unapplied(
     }
 
     let secrets = secret_names(cluster).into_iter().chain(uploads).map(|name| (Kind::Secret, name));
+    // One ConfigMap holds the document that starts the ledger. In the other, several owners of one
+    // ledger exchange files.
     let config_maps = [names.genesis(), names.ceremony()].map(|name| (Kind::ConfigMap, name));
     let reads = secrets.chain(config_maps).map(|(kind, name)| async move {
         let object = api(kind).get_metadata_opt(&name).await?.filter(|object| {

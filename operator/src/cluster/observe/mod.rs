@@ -4,9 +4,11 @@
 //! Invariant: objects are read anew in every reconcile, never from a cache, because the decisions
 //! that follow cannot be undone.
 //!
-//! The genesis is the signed document that starts the chain, and an epoch is a period with fixed
-//! validators. The admin key signs changes of the validators, and the control key authenticates
-//! the operator to the nodes.
+//! The chain is the ledger that the nodes (the StatefulSet's pods) replicate. Its validators are
+//! the nodes that vote, and the gateway is the HTTP API in front of them. The genesis is the signed
+//! document that starts, or bootstraps, the chain, and an epoch is a period with fixed validators.
+//! The admin key signs changes of the validators, and the control key authenticates the operator to
+//! the nodes.
 
 pub(crate) mod components;
 mod events;
@@ -80,8 +82,8 @@ const PAGE_SIZE: u32 = 250;
 
 /// Observes a cluster.
 ///
-/// `known` caches the newest proven epoch, and is updated here. It saves fetching the proofs of all
-/// epochs since the genesis.
+/// `known` caches the newest proven epoch, whose signatures are verified from the genesis on, and
+/// is updated here. It saves fetching the proofs of all epochs since the genesis.
 ///
 /// # Errors
 /// If a request to the API server fails. A node that does not respond is part of the observation.
@@ -119,6 +121,7 @@ pub async fn observe(
     let live: BTreeMap<Key, serde_json::Value> = live.into_iter().flatten().collect();
 
     let (admin_key, admin) = read_admin_key(admin.as_ref(), &cluster);
+    // The type `AdminKey` describes the Secret of any of the three keys.
     let (control_key, control) = read_key(control.as_ref(), &cluster.uid);
     let (gateway_key, _) = read_key(gateway.as_ref(), &cluster.uid);
 
@@ -130,6 +133,9 @@ pub async fn observe(
         correct_cluster_uid(genesis, &claims.items);
     }
 
+    // The genesis ConfigMap can outlive the CretoCluster, so its annotations record which backup
+    // the chain was restored from, the protections in force (safeguards), and the nodes' release at
+    // the bootstrap.
     let restored_from = genesis
         .as_ref()
         .and_then(|config_map| config_map.annotations().get(RESTORED_FROM).cloned());
@@ -140,7 +146,8 @@ pub async fn observe(
         .and_then(|config_map| config_map.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
 
-    // The empty fields are filled below, by reads that depend on the fields before them.
+    // The empty fields are filled below, by reads that depend on the fields before them. The caller
+    // fills `reconfiguration_failed` and `awaits_client_list` from the operator's memory.
     let mut view = ClusterView {
         admin_key,
         control_key_terminating: control_key == AdminKey::Terminating,
@@ -209,9 +216,10 @@ pub async fn observe(
 
     view.gateway_failure = gateway_failure(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
+    // An upgrade of the chain to protocol version 4 waits for the pods that may not support it.
     view.before_protocol_4 = protocol::outdated(client, connector, &view, &pods.items, now).await?;
 
-    // The lists are large, and the nodes may take seconds to respond.
+    // The lists are large, and the nodes may take seconds to respond, so the memory is freed first.
     drop((claims, pods));
     let nodes = match &control {
         Some(key) => match connector.connect(key) {
@@ -232,8 +240,9 @@ pub async fn observe(
 
 /// Undoes, in memory only, an edit of the UID annotation on the genesis of a running chain.
 ///
-/// The volume claims have the same UID as a label, and the label wins. The UID is in the pod
-/// template, so an edit of the annotation would otherwise replace all pods.
+/// The annotation names the CretoCluster that bootstrapped the chain. The volume claims have the
+/// same UID as a label, and the label wins. The UID is in the pod template, so an edit of the
+/// annotation would otherwise replace all pods.
 fn correct_cluster_uid(genesis: &mut ConfigMap, claims: &[PersistentVolumeClaim]) {
     let volume_uids = claims.iter().filter_map(|claim| claim.labels().get(CLUSTER_UID));
     let volume_uids: Vec<&String> = volume_uids.collect();
@@ -328,7 +337,8 @@ async fn missing_class(client: &Client, cluster: &Cluster) -> Result<Option<Stri
     let Some(class) = class else { return Ok(None) };
     match Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await {
         Ok(found) => Ok(found.is_none().then(|| class.clone())),
-        // A name that no object can have is refused too.
+        // A failure has a `reason` if the API server refused the request. That covers a missing
+        // permission, and also a name that no object can have.
         Err(error) if Failure::of_request(&error).reason.is_some() => Ok(None),
         Err(error) => Err(error),
     }
@@ -396,7 +406,8 @@ async fn gateway_failure(
     now: Timestamp,
 ) -> Result<Option<String>, kube::Error> {
     let names = &view.cluster.names;
-    // The old pods stay ready while a rollout is stuck.
+    // The gateway is settled if all its pods are ready and have the newest template. Readiness
+    // alone would not do, because the old pods stay ready while a rollout is stuck.
     if resources::gateway_is_settled(&view.cluster, &view.live) {
         return Ok(None);
     }
@@ -442,8 +453,9 @@ async fn get(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
     let object = match api.get_opt(&key.name).await {
-        // The operator's role may be of an earlier release. If the spec asks for such an object,
-        // creating it fails with the API server's own message.
+        // An optional object, such as one for monitoring, counts as absent if its API is missing or
+        // may not be read. The operator's role may be of an earlier release. If the spec asks for
+        // such an object, creating it fails with the API server's own message.
         Err(kube::Error::Api(status))
             if key.kind.is_optional() && (status.is_forbidden() || status.code == NO_SUCH_API) =>
         {

@@ -1,9 +1,22 @@
 //! Polls a cluster's nodes at the end of the observe stage, and checks who they are.
 //!
-//! A node is trusted as a validator if it proves the key that the newest epoch (a period with fixed
-//! validators) names for its pod. Any other node is attested: it presents its key and its pod's
-//! ServiceAccount token, which the API server reviews. Before the genesis, which starts the chain,
-//! that applies to all nodes.
+//! The nodes are the pods that replicate the ledger (the chain), and a validator is a node that
+//! votes. A node is trusted as a validator if it proves the key that the newest epoch (a period
+//! with fixed validators) names for its pod. Any other node is attested: it presents its key and
+//! its pod's ServiceAccount token, which the API server reviews. Before the genesis, which starts
+//! the chain, that applies to all nodes.
+//!
+//! Each node ends up as one `Report`:
+//!
+//! - `Status`: a validator.
+//! - `Attested`: an attested node before the genesis.
+//! - `JoiningNode`: an attested node of a running chain whose key is no validator's.
+//! - `Refused`: a node that is not what it should be.
+//! - `NotServing`, `Silent` or `Unreviewed`: the connection was refused, there was no usable
+//!   response, or the TokenReview request failed.
+//!
+//! The genesis begins epoch 0. Each epoch ends with a signed change that names the next validators,
+//! and the nodes serve these ends. An epoch is proven once all ends before it are verified.
 //!
 //! Invariant: an epoch is believed only with a chain of signatures from the genesis.
 
@@ -52,6 +65,7 @@ pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
 pub(super) struct Responses {
     pub(super) reports: BTreeMap<usize, Report>,
     pub(super) storage: BTreeMap<usize, StorageStatus>,
+    /// Which older records each node holds.
     pub(super) histories: BTreeMap<usize, History>,
     pub(super) epoch: Option<Arc<ProvenEpoch>>,
 }
@@ -126,7 +140,9 @@ pub(super) async fn poll(
 
 /// Has the nodes test whether they reach each other by UDP, once all of them wait for the genesis.
 ///
-/// The chain may be bootstrapped in this reconcile, so this takes no longer than the responses do.
+/// The validators will talk over QUIC. The length of the longest datagram that reached each peer is
+/// added to the node's entry in `reports`. The chain may be bootstrapped in this reconcile, so the
+/// test runs at once and waits for nothing but the responses.
 async fn try_datagrams(
     nodes: &dyn NodeClient,
     view: &ClusterView,
@@ -158,7 +174,8 @@ async fn try_datagrams(
         let longest = match response {
             Ok(longest) => longest,
             Err(error) => {
-                // The result is only reported to people, and decides nothing.
+                // The node's measurements then have no datagrams, which the preflight check does
+                // not count as a problem.
                 debug!(pod = node.pod, %error, "a node did not try datagrams");
                 continue;
             }
@@ -192,6 +209,7 @@ pub(super) async fn regain(nodes: &dyn NodeClient, view: &ClusterView) -> Option
     let created_for = view.volumes.values().find_map(|volume| volume.cluster_uid.clone())?;
     Some(GenesisConfigMap::Present {
         genesis: Arc::new(genesis),
+        // `stored: false` makes the plan recreate the ConfigMap. Its annotations are lost.
         stored: false,
         created_for,
         owned: true,
@@ -204,6 +222,7 @@ impl From<NodeError> for Report {
     fn from(error: NodeError) -> Self {
         let reason = error.to_string();
         match error {
+            // The peer responded, but its handshake was invalid, so it is not merely silent.
             NodeError::Control(ControlError::Handshake { source, .. })
                 if source.kind() == ErrorKind::InvalidData =>
             {
@@ -254,9 +273,12 @@ impl From<Unattested> for Report {
 
 /// Returns the newest epoch that any node proves, by verifying each epoch's end from `cached` on.
 ///
-/// There is no limit on their number, because in an earlier epoch the current validators would
-/// count as foreign. A node that claims an epoch and proves none costs one request, and nothing
-/// else.
+/// `claims` has the address of each node and the epoch that it says it is in. Each round asks the
+/// nodes that claim a later epoch, and the loop ends when none of them proves one.
+///
+/// There is no limit on the number of epochs, because in an earlier epoch the current validators
+/// would count as foreign. A node that claims an epoch and proves none costs one request, and
+/// nothing else.
 async fn newest_epoch(
     nodes: &dyn NodeClient,
     cached: Arc<ProvenEpoch>,
@@ -276,6 +298,7 @@ async fn newest_epoch(
             && let Some(response) = responses.next().await
         {
             let Ok(ends) = response else { continue };
+            // `follow` advances `epoch` past each end that verifies.
             if let Err(error) = epoch.follow(&ends, &MlDsa87) {
                 debug!(%error, "a node claims a later epoch and does not prove it");
             }
@@ -356,6 +379,9 @@ impl Classifier<'_> {
 }
 
 /// Obtains a node's key, and checks with the API server that the node runs in `pod`.
+///
+/// The node signs a random nonce, so that no old response can be replayed. It also supplies
+/// `possession`, the signature by which it agrees to be a validator of this chain.
 async fn attest(
     client: &Client,
     nodes: &dyn NodeClient,
@@ -394,7 +420,8 @@ async fn attest(
     })
 }
 
-/// Converts a node's preflight figures, and compares its clock with the operator's.
+/// Converts what a node has measured before the bootstrap (its preflight figures), and compares its
+/// clock with the operator's.
 ///
 /// The node read its clock at some time between request and response. Of the offsets that this
 /// allows, the one closest to zero is used.

@@ -5,6 +5,11 @@
 //! holds the genesis, the signed document that starts the chain. Anybody may have edited these
 //! objects, so invalid content becomes a value that says what is wrong, and never fails the
 //! reconcile.
+//!
+//! The chain is the ledger that the nodes (the StatefulSet's pods) replicate, and validators are
+//! the nodes that vote. Its genesis, admin key and volumes can outlive a CretoCluster, so an object
+//! may stem from an earlier one of the same name. `CLUSTER_UID` names the CretoCluster for which it
+//! was created.
 
 use crate::{
     clock::unix_ms,
@@ -39,7 +44,9 @@ fn ownership(metadata: &ObjectMeta, uid: &str) -> (bool, bool) {
     (owned, metadata.deletion_timestamp.is_some() || (of_another && !owned))
 }
 
-/// Parses a Secret with the seed of a key. Returns its state, and the secret key if it is usable.
+/// Parses a Secret with the seed of a key: the 32 bytes from which the key pair is derived. It
+/// serves all of the cluster's keys, although the state's type is called `AdminKey`. Returns its
+/// state, and the secret key if it is usable.
 #[must_use]
 pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretKey>) {
     let Some(secret) = secret else { return (AdminKey::Missing, None) };
@@ -74,6 +81,8 @@ pub(super) fn read_admin_key(
     secret: Option<&Secret>,
     cluster: &Cluster,
 ) -> (AdminKey, Option<SecretKey>) {
+    // A key that the user supplies is never left over from an earlier CretoCluster, and is never
+    // deleted with this one.
     let user_supplied =
         |key| AdminKey::Present { key, created_for: Some(cluster.uid.clone()), owned: false };
     if let Some(key) = &cluster.signer_key {
@@ -125,18 +134,26 @@ pub fn read_genesis(config_map: Option<&ConfigMap>, uid: &str) -> GenesisConfigM
     }
 }
 
-/// Parses an ordinal from the annotation on the genesis. It is bounded, because anybody may have
-/// edited it.
+/// Parses an ordinal from the annotation on the genesis that lists the current validators' pods. It
+/// is bounded, because anybody may have edited it.
 fn noted_ordinal(text: &str) -> Option<usize> {
     text.parse::<usize>().ok().filter(|ordinal| *ordinal < MAX_MEMBERS)
 }
 
-/// Parses the files that the owners of a chain exchange. A file's suffix gives its type.
+/// Parses the files that the owners of a chain exchange. An owner is a party with its own
+/// validators and admin key, and the exchange is called a ceremony. A file's suffix gives its type:
+///
+/// - An offer names one owner's validators and admin key.
+/// - An order is a proposed change of the validators or admins, signed by its proposer.
+/// - A genesis is that of a running chain, for an owner who joins.
+/// - A signature is one owner's signature of the genesis.
+/// - An approval has another owner's signatures of an order.
 #[must_use]
 pub fn read_ceremony(config_map: Option<&ConfigMap>) -> Ceremony {
     let mut ceremony = Ceremony::default();
     let files = config_map.and_then(|config_map| config_map.data.as_ref()).into_iter().flatten();
     for (name, text) in files {
+        // Invalid Base64 becomes empty bytes, which decode as nothing, so the file is unreadable.
         let bytes = decode_base64(text.trim()).unwrap_or_default();
         if name.ends_with(OFFER)
             && let Ok(offer) = decode::<Offer>(&bytes)
@@ -176,7 +193,8 @@ pub(super) fn read_volume(
     let ordinal = cluster.names.volume_ordinal(&name)?;
     let owners = claim.metadata.owner_references.as_deref().unwrap_or_default();
     let (owned, terminating) = ownership(&claim.metadata, &cluster.uid);
-    // An earlier version let volumes belong to their StatefulSet.
+    // An earlier version let volumes belong to their StatefulSet. If that is not the live one
+    // (`stateful_set` is its UID), the garbage collector is about to delete the claim.
     let of_an_earlier_set = owners
         .iter()
         .any(|owner| owner.kind == "StatefulSet" && Some(owner.uid.as_str()) != stateful_set);
@@ -192,6 +210,7 @@ pub(super) fn read_volume(
         .unwrap_or_default();
     let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref());
     let capacity = capacity.and_then(|capacity| Some(capacity.get("storage")?.0.clone()));
+    // Quantities are compared as numbers, because their units may differ.
     let actual = capacity.as_deref().and_then(quantity::thousandths);
     let mut conditions = claim.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let resize_pending = conditions.find(|condition| {

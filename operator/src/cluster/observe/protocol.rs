@@ -1,9 +1,12 @@
 //! Finds the programs besides the validators that may not support protocol version 4 yet. The plan
 //! delays the chain's upgrade to that version until there are none.
 //!
-//! Gateways and the archive's programs verify the validators' certificates. Under protocol 4, four
-//! signatures of six suffice. Older programs reject that, so reads and backups would stop for as
-//! long as one of them runs. A program therefore counts as outdated until it has shown otherwise.
+//! The protocol version selects the rules of the chain (the ledger), whose validators are the nodes
+//! that vote. A certificate is the set of their signatures that proves a record. Gateways, which
+//! serve the HTTP API, and the archive's programs, which write and read backups, verify these
+//! certificates. Under protocol 4, four signatures of six suffice. Older programs reject that, so
+//! reads and backups would stop for as long as one of them runs. A program therefore counts as
+//! outdated until it has shown otherwise.
 
 use super::labelled;
 use crate::{
@@ -20,6 +23,7 @@ use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client, ResourceExt};
 
 /// Returns the names of the outdated pods. It makes no request unless an upgrade is pending.
+/// `validators` are the pods of the StatefulSet.
 pub(super) async fn outdated(
     client: &Client,
     connector: &dyn Connector,
@@ -46,7 +50,9 @@ pub(super) async fn outdated(
     let supports = join_all(gateways.iter().map(|pod| gateway_supports(connector, pod))).await;
     let old_gateways = gateways.iter().zip(supports).filter(|(_, supports)| !supports);
 
-    // The validators report their own version, and the archive's programs come from their image.
+    // The archive's programs are not asked. They ship in the validators' image, and the plan checks
+    // the version that the validators report. So such a pod is outdated only if it runs an image
+    // that no validator runs.
     let runs_other_image = |pod: &&Pod| {
         let own = image(pod, CONTAINER);
         !validators.iter().any(|validator| image(validator, NODE_CONTAINER) == own)
@@ -54,6 +60,7 @@ pub(super) async fn outdated(
 
     let pods = old_gateways.map(|(pod, _)| pod).chain(backups.iter().filter(runs_other_image));
     let mut outdated = Vec::from_iter(pods.map(ResourceExt::name_any));
+    // Without a gateway pod, nothing shows that the gateway's image is recent enough.
     if view.cluster.spec.api.is_some() && gateways.is_empty() {
         outdated.push(format!("{} (no pod runs)", names.api()));
     }
@@ -62,6 +69,10 @@ pub(super) async fn outdated(
 
 /// Returns true if this or another owner of the chain requests protocol 4, and the chain does not
 /// run it yet.
+///
+/// Several parties (owners) may share a chain. Their proposed changes are in `ceremony.orders`.
+/// `cluster.protocol` is the version that our user has requested, and `view.protocol()` the one in
+/// force.
 fn is_requested(view: &ClusterView) -> bool {
     let mut changes = view.ceremony.orders.values().map(|signed| &signed.reconfig.change);
     let is_proposed = changes

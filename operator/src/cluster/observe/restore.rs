@@ -1,5 +1,9 @@
 //! The observe stage of a restore, in which a Job writes a backup into the nodes' volumes before
 //! the chain is bootstrapped.
+//!
+//! The nodes are the pods that will replicate the ledger (the chain), and the bootstrap starts it.
+//! The Job authenticates to them with a key of its own, whose Secret has the same name as the Job.
+//! The operator authenticates with the control key.
 
 use super::{Observation, jobs};
 use crate::{
@@ -29,6 +33,8 @@ pub(crate) async fn observe(
         Some((Source { pod: pod.name.clone(), address, key: key.to_string() }, key))
     }));
 
+    // Each node has to prove its attested key again. Its response is `None` if the request fails or
+    // there is no control key.
     let requests = Vec::from_iter(nodes.iter().map(|(node, key)| async {
         connector
             .archive(observation.control.clone()?, node.address, Some(*key))
@@ -42,5 +48,6 @@ pub(crate) async fn observe(
     let name = restore_name(&names.cluster);
     let job = jobs::get(client, &names.namespace, &name, now).await?;
     let key = Api::namespaced(client.clone(), &names.namespace).get_opt(&name).await?;
+    // The plan is pure, so it gets the random bytes for a new key of the Job from here.
     Ok(RestoreSnapshot { now, entropy: rand::random(), nodes, responses, job, key })
 }

@@ -1,7 +1,12 @@
 //! Reads the safeguards of a retained chain, before a new CretoCluster adopts it.
 //!
-//! Safeguards are the settings that protect a ledger. They are recorded in an annotation on the
-//! ConfigMap of the genesis (the document that starts the chain), so they outlive the CretoCluster.
+//! A chain is a cluster's ledger. It is retained if its volumes have outlived a deleted
+//! CretoCluster, and a new one of the same name then adopts it.
+//!
+//! Safeguards are the settings that protect a ledger, such as the encryption of its backups. The
+//! new spec is compared with them, so that it cannot drop one by leaving a field out. They are
+//! recorded in an annotation on the ConfigMap of the genesis (the document that starts the chain),
+//! so they outlive the CretoCluster.
 
 use crate::names::{Names, SAFEGUARDS};
 use cretoai_crds::{CretoCluster, safeguards::Safeguards};
@@ -32,6 +37,9 @@ pub async fn retained_safeguards(
 
     match genesis.annotations().get(SAFEGUARDS) {
         Some(json) => serde_json::from_str(json).map(Some).map_err(kube::Error::SerdeError),
+        // The chain has no record of its safeguards. It has run before, so it accepts writes.
+        // `is_unrecorded` makes the validation require that the spec states its gateway, tokens,
+        // TLS and backup encryption, because a default may not be what the chain's clients expect.
         None => {
             Ok(Some(Safeguards { accepts_writes: true, is_unrecorded: true, ..Default::default() }))
         }

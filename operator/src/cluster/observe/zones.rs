@@ -1,5 +1,14 @@
 //! Reads the availability zones of the validators' Nodes, and whether the Kubernetes cluster has
 //! several. From this part of the observe stage, the plan decides how to spread the pods.
+//!
+//! The validators are the pods that vote on the ledger's records. Besides each pod's zone, this
+//! module sets two flags of the view:
+//!
+//! - `has_several_zones` allows the plan to require an even spread, instead of preferring it.
+//! - `lacks_zones` stops the plan from making pods wait for the number of zones in `spec.zones`,
+//!   because no Node has a zone at all.
+//!
+//! Both stay false if the answer is unknown.
 
 use crate::{cluster::view::ClusterView, names::ZONE};
 use futures::future::try_join_all;
@@ -30,6 +39,8 @@ pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(
         view.lacks_zones = lacks_zones(nodes).await?;
     }
 
+    // The spread matters only if the ledger is meant to survive the loss of a zone, and the user
+    // has set no spread constraints of their own.
     if view.is_sized_for_zones() {
         let scheduled = view.pods.values().filter(|pod| pod.host.is_some());
         let used: BTreeSet<_> = scheduled.map(|pod| &pod.zone).collect();
@@ -43,6 +54,8 @@ pub(super) async fn observe(client: &Client, view: &mut ClusterView) -> Result<(
 
 /// Returns true if the operator may list the Nodes, and none of them has a zone.
 async fn lacks_zones(nodes: &Api<Node>) -> Result<bool, kube::Error> {
+    // This request only tests the permission, because `any_zone` returns `None` without it too. The
+    // bare label name `ZONE` then selects the Nodes that have that label.
     match nodes.list_metadata(&ListParams::default().limit(1)).await {
         Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
         Err(error) => Err(error),
@@ -58,6 +71,7 @@ async fn has_several_zones(
     let terms = pool.iter().map(|(key, value)| format!("{key}={value}")).chain([ZONE.to_owned()]);
     let selector = Vec::from_iter(terms).join(",");
 
+    // Find any zone, and then a Node in another one. That avoids listing all Nodes.
     let Some(first) = any_zone(nodes, &selector).await? else { return Ok(false) };
     Ok(any_zone(nodes, &format!("{selector},{ZONE}!={first}")).await?.is_some())
 }

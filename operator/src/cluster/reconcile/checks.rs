@@ -1,8 +1,10 @@
 //! Decides which checks of a cluster's components are due in a reconcile.
 //!
-//! The credentials, the archiver and the backups each have their own interval. The results of the
-//! last checks are kept for the status and the metrics. They are in memory only, so an operator
-//! that has restarted runs all checks at once.
+//! The components are the objects around the ledger's nodes, and a check observes one group of them
+//! and corrects it. There are three groups, each with its own interval: the credentials of the
+//! gateway (the HTTP API), the archiver that uploads each new record to a bucket, and the backups.
+//! The results of the last checks are kept for the status and the metrics. They are in memory only,
+//! so an operator that has restarted runs all checks at once.
 
 use crate::{
     cluster::{
@@ -27,7 +29,8 @@ use std::{
 /// An entry is dropped after this long without a reconcile, because its cluster is gone.
 const EXPIRY: Duration = Duration::from_secs(600);
 
-/// The interval at which inherited metadata that somebody has removed is restored.
+/// The interval at which the labels and annotations of `spec.inheritedMetadata` are restored, if
+/// somebody has removed them.
 const METADATA_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The interval of a check that runs once, and again only after an edit or if it is urgent.
@@ -42,12 +45,17 @@ pub(crate) struct Checks(Mutex<HashMap<String, LastChecks>>);
 pub(crate) struct LastChecks {
     /// The namespace and name of the cluster, which label its metrics.
     pub(crate) cluster: [String; 2],
+    /// The generation of the spec in the last reconcile.
     pub(crate) generation: i64,
-    /// The effective spec changes without a new generation once a pending key is saved.
+    /// Whether the generated backup key was pending in the last reconcile. It is pending, and not
+    /// used, until a person has saved a copy. That changes the effective spec without a new
+    /// generation, so it counts as an edit.
     key_was_pending: bool,
+    /// When the entry was last accessed. The other `_at` fields say when each check last began.
     used_at: Option<Instant>,
     pub(crate) credentials_at: Option<Instant>,
-    /// The inputs of the last check of the credentials. A change makes the next one due at once.
+    /// The inputs of the last check of the credentials. They are parts of the spec and of the
+    /// status. A change makes the next check due at once.
     pub(crate) credentials_inputs: Value,
     pub(crate) archive_at: Option<Instant>,
     pub(crate) backups_at: Option<Instant>,
@@ -55,6 +63,8 @@ pub(crate) struct LastChecks {
     was_first_backup_due: bool,
     pub(crate) results: CheckResults,
     /// The settings last written to the topic `creto.admin`, while the access record is enabled.
+    /// That topic is the ledger's own log of its administration, and `spec.api.accessRecord`
+    /// switches it on.
     pub(crate) recorded: RecordedSettings,
 }
 
@@ -86,7 +96,8 @@ impl LastChecks {
             is_due
         };
 
-        // The credentials are checked in every reconcile until the gateways confirm them.
+        // The credentials are checked in every reconcile until the gateways confirm that they have
+        // loaded them.
         let is_urgent = awaits_credentials(chain)
             || self.credentials_inputs != credentials::inputs(cluster, chain);
         let credentials =
@@ -108,7 +119,8 @@ impl LastChecks {
         };
 
         let interval = if polls_backups { timing.check_backups } else { NEVER };
-        // A new chain's first backup does not wait for the interval.
+        // A new ledger's first backup does not wait for the interval. The check runs once when that
+        // backup becomes due, and once when it no longer is.
         let is_first = is_first_backup_due(cluster);
         let is_urgent = self.was_first_backup_due != is_first;
         self.was_first_backup_due = is_first;
@@ -126,6 +138,8 @@ impl LastChecks {
             archive,
             backups,
             metadata,
+            // The search of the bucket for an earlier ledger has no interval. It is due while its
+            // Job has to run or to be deleted.
             ledger_search: ledger_search::is_due(cluster, chain),
             destinations: archive_status
                 .map(|archive| archive.destinations.clone())
@@ -172,7 +186,9 @@ impl Checks {
         self.of(uid, |last| last.backups_at = None);
     }
 
-    /// Drops expired entries, and sets the metrics of backups, archives and standby clusters.
+    /// Drops expired entries, and sets the metrics of backups, archives and standby clusters. A
+    /// standby has no ledger yet: it watches a replica of another cluster's bucket, and waits for a
+    /// restore.
     pub fn count(&self, metrics: &Metrics) {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|_, last| last.used_at.is_some_and(|at| at.elapsed() < EXPIRY));
@@ -182,6 +198,7 @@ impl Checks {
             .filter(|last| last.results.health.as_ref().is_some_and(Health::is_unhealthy));
         metrics.backups_unhealthy.set(i64::try_from(unhealthy.count()).unwrap_or(i64::MAX));
 
+        // The gauges are rebuilt from scratch, so that those of deleted clusters disappear.
         metrics.backup_verified.reset();
         metrics.backup_max_age.reset();
         metrics.archived_until.reset();
@@ -199,6 +216,8 @@ impl Checks {
         clusters.sort_by_key(|last| last.used_at);
         for LastChecks { cluster, results, .. } in clusters {
             let CheckResults { health, lag, is_superseded, replica, .. } = results;
+            // `lag` is present if the cluster has an archiver. A ledger is superseded once another
+            // one that was restored from it has taken its place.
             if lag.is_some() {
                 metrics.superseded.with_label_values(cluster).set((*is_superseded).into());
             }
@@ -211,6 +230,8 @@ impl Checks {
                 && let Some((until, max_lag)) = lag.metrics()
             {
                 metrics.archive_degraded.with_label_values(cluster).set(lag.is_degraded().into());
+                // When the first records will expire from the bucket, or 0 if no such time is
+                // known.
                 let first_expiry = lag.status.first_expiry.as_ref();
                 let first_expiry = first_expiry.map_or(0, |time| time.0.as_second());
                 metrics.first_expiry.with_label_values(cluster).set(first_expiry);
@@ -226,6 +247,8 @@ impl Checks {
                 metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
             }
 
+            // Only a cluster with a condition about its backups gets these gauges. `verified` is 0
+            // without a verified backup. `deadline` is when the next one is overdue.
             let Some(health) = health.as_ref().filter(|health| health.finding.is_some()) else {
                 continue;
             };

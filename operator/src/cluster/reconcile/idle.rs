@@ -7,6 +7,14 @@
 //! Nothing is decided here. A reconcile is skipped only if the previous one found nothing to do, no
 //! watch has reported a change since that one began, and all nodes respond as they did then. A
 //! periodic resync finds what no watch reports.
+//!
+//! The nodes are the pods that replicate the ledger, and validators are the nodes that vote. The
+//! reconcile function uses this module as follows:
+//!
+//! 1. A full reconcile without work stores an `IdlePeriod`, with a digest of the nodes' statuses.
+//! 2. Each later reconcile calls `is_current`, and then `are_unchanged`. It ends there if both
+//!    hold.
+//! 3. Otherwise it runs in full, and replaces or clears the period.
 
 use super::ClusterRef;
 use crate::{
@@ -35,8 +43,9 @@ const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 /// The number of counters that all clusters share.
 const COUNTER_COUNT: usize = 4096;
 
-/// Counts the watch events of each cluster, by a hash of its name. Clusters that share a counter
-/// cost each other a reconcile, and nothing else.
+/// Counts the watch events of each cluster, by a hash of its name. The table has a fixed size, so
+/// nothing has to be removed when a cluster is deleted. Clusters that share a counter cost each
+/// other a reconcile, and nothing else.
 #[derive(Debug)]
 pub struct ChangeCounters {
     counts: Box<[AtomicU64]>,
@@ -80,7 +89,8 @@ pub(super) struct PolledNodes {
 impl PolledNodes {
     /// Returns the nodes that a reconcile has observed, if every pod is a validator that responded.
     pub(super) fn of(observation: &Observation) -> Option<Self> {
-        // A node that backfills is fetching old records, and the digest would not show the end.
+        // A node that backfills is fetching old records. Its progress is not part of the digest, so
+        // skipped reconciles would not notice that it has finished.
         if observation.view.histories.values().any(|history| history.backfill_percent.is_some()) {
             return None;
         }
@@ -116,6 +126,8 @@ fn digest(mut statuses: Vec<NodeStatus>) -> Option<Hash> {
     for status in &mut statuses {
         status.clock_ms = None;
         for peer in &mut status.peers {
+            // The time is kept only for a peer that has been silent for so long that it counts as
+            // disconnected.
             peer.last_seen_ms =
                 peer.last_seen_ms.filter(|elapsed_ms| *elapsed_ms > CONNECTED_WITHIN_MS);
         }

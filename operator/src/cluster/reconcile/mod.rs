@@ -12,6 +12,10 @@
 //! The genesis is the signed document that starts a chain and names its first validators. A
 //! reconfiguration is a signed change of the validators or admins. Neither can be undone, so the
 //! CretoCluster is read again before such a step.
+//!
+//! The nodes are the StatefulSet's pods, and the validators are the nodes that vote. A validator
+//! participates while it votes on the newest records. A cluster hibernates if the spec has stopped
+//! all its pods. A plan consists of steps, and of an assessment, from which the status is derived.
 
 pub(crate) mod checks;
 pub(crate) mod components;
@@ -55,8 +59,8 @@ use std::{
 };
 use tracing::{debug, info, warn};
 
-/// Requeue interval for a cluster that is invalid, hibernated or being deleted. `/health` fails
-/// without any reconcile.
+/// Requeue interval for a cluster that is invalid, hibernated or being deleted. Even such a cluster
+/// is requeued, because the operator's `/health` fails if no reconcile runs for long.
 const SLOW_REQUEUE: Duration = Duration::from_secs(60);
 /// The maximum number of rounds in one reconcile. A round follows at once if the steps of the
 /// previous one may have enabled further steps.
@@ -283,7 +287,8 @@ async fn reconcile_cluster(
     });
 
     let mut outcome = reconcile_chain(context, cluster_ref, cluster).await;
-    // A chain is discarded once a restore that replaces it has left nothing of it.
+    // A person may ask to replace a chain that has lost its quorum by a restore. The old chain is
+    // discarded once all its parts are deleted, and the cluster then starts over.
     if outcome.as_ref().is_ok_and(|round| round.plan.assessment.is_discarded) {
         return forget_chain(context, cluster_ref, &previous).await;
     }
@@ -302,7 +307,8 @@ async fn reconcile_cluster(
     };
 
     if outcome.as_ref().is_ok_and(|round| has_just_saved_key(&round.cluster, &status)) {
-        // The next reconcile resolves the spec with that key, and admits the writers.
+        // A new ledger refuses writes until its backup key is saved. The next reconcile resolves
+        // the spec with that key, and admits the writers.
         done.action = Action::requeue(Duration::ZERO);
     }
 
@@ -377,8 +383,9 @@ fn has_just_saved_key(cluster: &Cluster, status: &CretoClusterStatus) -> bool {
 }
 
 /// Returns true if `status` shows nothing for later reconciles to follow up, so that they may be
-/// skipped. Skipped ones would not see the gateways confirm credentials, or the search of the
-/// bucket for an earlier ledger end.
+/// skipped. The cluster has to be healthy, with no change under way (settled). It must also not
+/// wait for the gateways (the HTTP API) to confirm new credentials, or for the Job that searches
+/// the bucket for an earlier ledger. A skipped reconcile would not see either of these finish.
 fn allows_idling(status: &CretoClusterStatus) -> bool {
     status::is_healthy_and_settled(status)
         && !status::awaits_credentials(status)
@@ -498,6 +505,7 @@ async fn reconcile_chain(
     let mut earlier = None;
     loop {
         round += 1;
+        // The stored status may lack newer timestamps, which were not worth a write.
         context.states.of(&cluster_ref.uid, |state| state.refresh_times(&mut cluster.status));
         // An epoch is the period in which one set of validators runs the chain.
         let known_epoch = context.states.epoch(&cluster_ref.uid);
@@ -506,7 +514,9 @@ async fn reconcile_chain(
         let mut observation =
             observe(&context.client, connector, clock, cluster, &known_epoch).await?;
 
-        // The plan also needs two facts that only the operator's memory has.
+        // The plan also needs two facts that only the operator's memory has. One is whether a
+        // failed reconfiguration waits for its retry. The other is whether the archiver has yet to
+        // upload the current list of the gateway's clients, for which hibernation waits.
         observation.view.reconfiguration_failed = context
             .states
             .of(&cluster_ref.uid, |state| state.reconfiguration_failed(Instant::now()));
@@ -561,12 +571,17 @@ async fn plan_round(
     };
 
     match earlier {
+        // `after` keeps the findings that only a round before the genesis can make: the nodes'
+        // measurements of disks, clocks and network, and a warning of the restore.
         Some(earlier) => Plan { assessment: plan.assessment.after(earlier), steps: plan.steps },
         None => plan,
     }
 }
 
 /// Advances the restore that has to precede the genesis. Returns its result once it is complete.
+///
+/// A Job writes the backup into the nodes' volumes, over many reconciles. Until it is done, the
+/// error says what the restore waits for.
 async fn reconcile_restore(
     context: &Context,
     observation: &Observation,
@@ -647,6 +662,7 @@ async fn has_spec_changed(
     planned_for: &Cluster,
 ) -> Result<bool, kube::Error> {
     let newest = reload(context, cluster_ref).await?;
+    // The protocol version is requested by an annotation, which does not change the generation.
     let desired = |cluster: &Cluster| (cluster.generation, cluster.protocol);
     Ok(newest.is_none_or(|newest| desired(&newest) != desired(planned_for)))
 }

@@ -3,7 +3,13 @@
 //! Invariant: this state only paces status writes, retries and log lines. An operator that loses
 //! all of it does the same things, only less evenly.
 //!
-//! Failures are tracked by the subject of a step, which is a key for what the step acts on.
+//! Failures are tracked by the subject of a step, which is a key for what the step acts on. A step
+//! is one write of a reconcile's plan.
+//!
+//! The status exists in two versions. The derived one is what the last reconcile computed, and the
+//! written one is what the API server stores. They differ if a write failed or was not worth
+//! making, as when only these timestamps have advanced: `agreed_at`, when the nodes last agreed on
+//! the state of the ledger, and each member's `last_seen`.
 
 use super::idle::IdlePeriod;
 use crate::{
@@ -77,6 +83,7 @@ impl ClusterStates {
 /// The in-memory state of one cluster.
 #[derive(Debug)]
 pub(super) struct ClusterState {
+    /// When the state was last accessed, for its expiry.
     touched: Instant,
     /// When the status was last written.
     written: Option<Instant>,
@@ -84,10 +91,13 @@ pub(super) struct ClusterState {
     derived: Option<CretoClusterStatus>,
     /// Whether the newest status could not be written.
     unwritten: bool,
+    /// The newest epoch whose signatures are verified, so that no proof is fetched twice.
     epoch: Arc<KnownEpoch>,
-    /// The idle period that the last full reconcile began, if it found nothing to do.
+    /// The idle period that the last full reconcile began, if it found nothing to do. Reconciles
+    /// are skipped while it lasts.
     pub(super) idle: Option<Arc<IdlePeriod>>,
-    /// The cluster's names while it hibernates, for the metric that silences its alerts.
+    /// The cluster's names while it hibernates (has all its pods stopped on purpose), for the
+    /// metric that silences its alerts.
     pub(super) hibernating: Option<Names>,
 
     /// When another operator's write was last reverted, and the Event's note if that was a repeat.
@@ -163,8 +173,9 @@ impl ClusterState {
     /// Returns true if a reconfiguration (a change of the validators or admins) has failed and
     /// waits for its retry, so that none is in flight.
     ///
-    /// An operator that has lost this state submits it again at once, and replaces pods from the
-    /// next reconcile on.
+    /// The plan replaces no pod while it submits a reconfiguration, unless this is true. An
+    /// operator that has lost this state submits the reconfiguration again at once. If it fails
+    /// again, pods are replaced from the next reconcile on.
     pub(super) fn reconfiguration_failed(&self, now: Instant) -> bool {
         let mut waiting = self.failures.values().filter(|failure| now < failure.retry_at);
         waiting.any(|failure| is_reconfiguration_error(&failure.error))
@@ -185,8 +196,9 @@ impl ClusterState {
             before.is_none_or(|failure| failure.error.to_string() != error.to_string());
 
         // A new error resets the backoff, except for a reconfiguration: a node that rejects one
-        // names its newest sequence, which differs each time. No pod is replaced after a
-        // reconfiguration in the same reconcile, so a retry in every one would block all rollouts.
+        // names the sequence (number) of its newest record, so the message differs each time. No
+        // pod is replaced after a reconfiguration in the same reconcile, so a retry in every one
+        // would block all rollouts.
         let is_repeat = !is_new_error || is_reconfiguration_error(&error);
         let backoff = match before {
             Some(failure) if is_repeat => (failure.backoff * 2).min(MAX_BACKOFF),
@@ -205,6 +217,9 @@ impl ClusterState {
     }
 
     /// Records that the status is about to be written. Returns false if the last write failed.
+    ///
+    /// The status counts as unwritten from here on, until `finish_status_write` is called. So a
+    /// write that fails or is cancelled needs no further call.
     pub(super) const fn begin_status_write(&mut self) -> bool {
         !std::mem::replace(&mut self.unwritten, true)
     }
@@ -216,7 +231,8 @@ impl ClusterState {
     }
 
     /// Returns the newest status whose changes were published as Events. That is `written`, unless
-    /// the last write failed.
+    /// the last write failed. Events are published before the write, so comparing with the stored
+    /// status would then publish them again.
     pub(super) fn last_published(&self, written: &CretoClusterStatus) -> CretoClusterStatus {
         match &self.derived {
             Some(derived) if self.unwritten => derived.clone(),
@@ -237,7 +253,7 @@ impl ClusterState {
         }
     }
 
-    /// Records that all members have responded with an unchanged status.
+    /// Records that all members have responded with an unchanged status, in a skipped reconcile.
     pub(super) fn record_contact(&mut self, now: Timestamp) {
         let Some(derived) = &mut self.derived else { return };
         derived.agreed_at = Some(Time(now));
