@@ -1,16 +1,21 @@
 //! Finds the facts about the chain that `w` nodes report alike.
 //!
-//! `w` is the weak quorum, f+1 of n = 3f+1 validators. While fewer than `w` nodes lie, one of any
-//! `w` is honest, so the liars can never make the operator believe something about the chain.
+//! A validator, or member, is a node that votes. `w` is the weak quorum, f+1 of n = 3f+1
+//! validators, of which f may lie. While fewer than `w` nodes lie, one of any `w` is honest, so the
+//! liars can never make the operator believe something about the chain.
 //!
 //! A sequence is a record's position in the chain, and its chain hash covers all records up to it.
 //! An epoch is a period with fixed validators, and a view is a period in it with one leader.
+//!
+//! The nodes are rarely at the same sequence when they are polled, so each also reports the chain
+//! hashes of its recent records. With `w` = 2 and nodes at 100, 99 and 97, the agreed head is 99.
 
 use crate::report::SelfReport;
 use cretoai_types::{NodeId, Quorum};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most chain hashes of one node that are compared.
+/// The most chain hashes of one node that are compared: its newest one, and the 64 recent ones that
+/// an honest report has. The limit bounds the work that a liar can cause.
 const MAX_CLAIMS: usize = 65;
 
 /// Facts that `w` nodes agree on.
@@ -52,6 +57,7 @@ pub struct Term {
 /// Each report must be from a distinct member of one chain that has proved its key.
 #[must_use]
 pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
+    // For each sequence and each chain hash, the nodes that report that hash there.
     let mut claims: BTreeMap<u64, BTreeMap<&str, BTreeSet<NodeId>>> = BTreeMap::new();
     for (id, report) in reports {
         // A node has one claim for each sequence. If it contradicts itself, only its last claim
@@ -88,6 +94,7 @@ pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
     agreement.term =
         terms.into_iter().filter(|(_, count)| *count >= w).map(|(term, _)| term).next_back();
 
+    // A division proves that `w` reports can all be false, so the results above are dropped.
     if agreement.divided_at.is_some() {
         return Agreement { divided_at: agreement.divided_at, ..Agreement::default() };
     }
@@ -98,8 +105,8 @@ pub fn agree(reports: &BTreeMap<NodeId, &SelfReport>, w: usize) -> Agreement {
 /// too few reports support either result.
 ///
 /// It takes `w` reports to accuse a member. Clearing it is harder: nodes that are behind have not
-/// executed the proof yet, and Byzantine ones never report it. So a zone that is cut off clears
-/// nobody, even if it is a weak quorum.
+/// executed the record with the proof yet, and lying nodes never report it. So the nodes of a zone
+/// that is cut off from the rest clear nobody, even if there are `w` of them.
 #[must_use]
 pub fn suspects(
     reports: &BTreeMap<NodeId, &SelfReport>,
@@ -112,8 +119,9 @@ pub fn suspects(
         return Some(true);
     }
 
-    // A member is cleared by `w` nodes that have caught up, or by so many nodes of any kind that
-    // one of them is honest and in every quorum (`proves_absence`).
+    // A member is cleared by `w` nodes that have caught up and do not accuse it. Nodes that may be
+    // behind can clear it too, but it takes `proves_absence` of them. That is so many that they
+    // share an honest node with every quorum, including one that decided the proof.
     let current = reports.values().filter(|report| !accuses(report) && report.has_caught_up());
     let is_cleared =
         current.count() >= quorum.w || reports.len() - accusers >= quorum.proves_absence();

@@ -1,6 +1,10 @@
 //! The disruption budget: decides whether a member of the chain may be taken down now.
 //!
-//! A member is a validator, and the chain makes progress only while a quorum of them votes.
+//! A member is a validator, and the chain makes progress only while a quorum of them votes: `q` of
+//! all `n`, such as 3 of 4. Any `w` members include an honest one. A chain may have several owners,
+//! each of whom runs some members, and "ours" are those with a pod here. The bootstrap is the start
+//! of the chain. A chain hash covers all records up to a sequence, which is a record's number.
+//!
 //! Everything that evicts or deletes a member's pod asks [`Budget::allows`] first. The rules:
 //!
 //! - Before the bootstrap there is no chain to disturb, so every pod is free to go.
@@ -26,9 +30,23 @@
 //! - A person may accept the risk. Then one goes at a time although too few stay, or although the
 //!   newest template has not proven itself.
 //!
-//! A member has *settled* once it votes, keeps up and has been ready for a while. A pod template is
-//! *proven* once a member has settled with it. `planted!(..)` is false outside of mutation tests,
-//! where it switches on a deliberate bug, so read it as `false`.
+//! After its pod is removed, a member passes through these stages:
+//!
+//! 1. It is *going* while the pod is terminating or missing.
+//! 2. It is *returning* from the removal until it has settled.
+//! 3. It has *settled* once it votes, keeps up and has been ready for `min_ready_ms`, or for
+//!    `LEAST_AFTER_RESTART_MS` if its container has restarted. It then *counts* towards the quorum
+//!    that stays, unless it is suspected, which means that the chain holds proof against it.
+//!
+//! A member is going for at most `RETURN_LIMIT_MS`, and returning for at most that long after its
+//! new pod was created. If it has not settled by then, it *stays away*.
+//!
+//! A pod template is *proven* once a member has settled with it. Several unproven templates may
+//! follow each other, as when a bad one is corrected in vain. `PodFacts::template_ms` is the time
+//! at which that run of templates began.
+//!
+//! `planted!(..)` is false outside of mutation tests, where it switches on a deliberate bug, so
+//! read it as `false`.
 
 use crate::{
     participation::{Member, MemberState, Participation, described, is_connected_to},
@@ -183,6 +201,7 @@ impl Budget<'_> {
     /// # Errors
     /// The first rule that forbids it.
     pub fn allows(&self, id: NodeId) -> Result<Allowance, Denial> {
+        // An unknown id is no validator's, so no vote is lost.
         let Some(target) = self.participation.member(id) else { return Ok(Allowance::Free) };
         if !self.bootstrapped {
             return Ok(Allowance::Free);
@@ -205,11 +224,13 @@ impl Budget<'_> {
         if !agreed && report_count >= self.participation.quorum.w {
             return Err(Denial::NotAgreed(report_count));
         }
+        // `Foreign` has another key or chain than expected, and `Dissenting` reports another chain
+        // hash than `w` others.
         if matches!(target.state, MemberState::Foreign | MemberState::Dissenting) {
             return Err(Denial::Evidence(described(target)));
         }
 
-        // One disruption at a time, and only while the newest template works.
+        // Only one member goes at a time, and only while the newest template works.
         let others = || self.participation.members.iter().filter(|member| member.id != id);
         if let Some(member) = others().find(|member| self.is_going(member))
             && !planted!(GoingIgnored)
@@ -217,6 +238,7 @@ impl Budget<'_> {
             return Err(self.returning(member));
         }
         self.check_newest_template(target, others())?;
+        // This branch is a deliberate bug, and never runs in the operator.
         if planted!(AbsentBlocks) && others().any(|member| !self.counts(member)) {
             return Err(self.too_few(target, 0));
         }
@@ -275,6 +297,9 @@ impl Budget<'_> {
     ///
     /// A template is proven once a member has settled with it. Returns `None` if the newest one is
     /// proven, or if no pod has an older one.
+    ///
+    /// The operator stores the result in the status, from where it returns as `template_ms`. So the
+    /// time survives further changes of the template.
     #[must_use]
     pub fn unproven_since(&self) -> Option<u64> {
         let members = &self.participation.members;
@@ -294,12 +319,14 @@ impl Budget<'_> {
         target: &Member,
         others: impl Iterator<Item = &'a Member> + Clone,
     ) -> Result<(), Denial> {
+        // A member without a pod is included, because its next pod gets the newest template.
         let newest = || others.clone().filter(|member| is_newest(member) || lacks_pod(member));
         let proven = newest().any(|member| self.is_settled(member)) || planted!(UnprovenGoesOn);
 
         for member in newest().filter(|member| !self.is_settled(member)) {
             let is_excused = match member.state {
-                // The member's volume is at fault, not the template.
+                // The member's volume is at fault, not the template: it is an older copy (`Stale`),
+                // or has another key or chain (`Foreign`).
                 MemberState::Stale | MemberState::Foreign => !planted!(BadVolumeBlocks),
                 // The member's host is blamed only if another member runs the template well.
                 MemberState::Dissenting => proven || planted!(DissentIgnored),
@@ -318,7 +345,8 @@ impl Budget<'_> {
 
             let restarted = member.pod.as_ref().is_some_and(|pod| pod.restarts > 0);
             if restarted && !planted!(RestartsIgnored) {
-                // A crash points at the template, unless that is proven and the pod is not recent.
+                // A crash is blamed on the template. The exception is a member that stays away
+                // although another one has proven the template.
                 if !proven || is_returning {
                     return Err(stalled(member));
                 }
@@ -351,7 +379,7 @@ impl Budget<'_> {
     }
 
     /// Returns true if a member votes, has been ready for long enough, and keeps up with the chain.
-    /// For a member of another owner, only the first can be known.
+    /// For a member of another owner, only the vote can be known.
     #[must_use]
     pub fn is_settled(&self, member: &Member) -> bool {
         if !member.is_ours() {
@@ -369,6 +397,7 @@ impl Budget<'_> {
         let ready_for_ms = pod.ready_since_ms.map(|since| self.now_ms.saturating_sub(since));
         let long_enough = pod.ready && ready_for_ms.is_some_and(|ready_ms| ready_ms >= required_ms);
 
+        // The member keeps up if it is at most `MAX_LAG` records behind the previous poll's head.
         let executed = member.report.as_ref().is_some_and(|report| {
             report.sequence.saturating_add(crate::participation::MAX_LAG) >= self.known_head
                 || planted!(StandstillCounts)
@@ -418,12 +447,14 @@ impl Budget<'_> {
         let template =
             |pod: &PodFacts| if planted!(EarlierPodIgnored) { None } else { pod.template_ms };
         let times = member.pod.as_ref().map(|pod| [pod.created_ms, template(pod)]);
+        // This is the earlier of the pod's creation and the start of the unproven templates.
         let first = times.into_iter().flatten().flatten().min();
         let absent = member
             .absent_since_ms
             .zip(first)
             .is_some_and(|(since, first)| since.saturating_add(ABSENT_BEFORE_MS) < first);
 
+        // A validator that reports one of these roles no longer has the key with which it voted.
         let lost_its_key = matches!(member.state, MemberState::Learner | MemberState::Waiting)
             && !planted!(BadVolumeBlocks);
         (member.report.is_none() || lost_its_key) && absent
@@ -491,8 +522,8 @@ pub(crate) fn is_newest(member: &Member) -> bool {
     member.pod.as_ref().is_some_and(|pod| pod.newest)
 }
 
-/// Returns true if a member does not vote, and has a template that did not prove itself. The next
-/// template costs it nothing, and may be the correction.
+/// Returns true if a member does not vote, and its pod was created during the run of unproven
+/// templates. Replacing that pod loses no vote, and the next template may be the correction.
 fn is_broken(member: &Member) -> bool {
     let times = member.pod.as_ref().and_then(|pod| pod.created_ms.zip(pod.template_ms));
     let is_unproven = times.is_some_and(|(created, first)| created >= first);

@@ -1,8 +1,9 @@
 //! Proves who the validators of the newest epoch are.
 //!
-//! An epoch is a period with fixed validators and admins. The genesis, the signed document that
-//! starts the chain, names those of the first. The validators of each epoch sign for those of the
-//! next.
+//! An epoch is a period with fixed validators (the nodes that vote) and admins (the keys that
+//! authorize changes of the chain). The genesis, the signed document that starts the chain, names
+//! those of the first. The validators of each epoch sign for those of the next. The operator
+//! fetches these signed ends of epochs from the nodes, and verifies them here in order.
 //!
 //! Invariant: no node is believed about who is a validator. Only those signatures count, so one
 //! honest response suffices, and no number of liars can add an epoch.
@@ -19,9 +20,10 @@ pub struct ProvenEpoch {
     pub chain: Hash,
     /// The validators, with the number of the epoch.
     pub validators: Validators,
-    /// The names of the previous epoch's validators that are none in this one.
+    /// The names of the previous epoch's validators that are no longer validators in this one.
     pub left: Vec<String>,
-    /// The sequence that ended the epoch before, or before which the chain began.
+    /// The sequence (record number) after which this epoch began. That record ended the previous
+    /// epoch, or for the first epoch precedes the chain.
     pub opened_at: Sequence,
     /// Fingerprints of all keys that are or were a validator's or an admin's. The chain never
     /// accepts one again.

@@ -1,9 +1,13 @@
 //! Decides from the nodes' reports which validators of a chain participate, which may be disrupted,
 //! and which join or leave next. The operator calls it in each reconcile.
 //!
-//! A member is a validator of the current epoch, a period with fixed validators that begins with
-//! the genesis or with a change of them. Nodes may lie, so `w` (the weak quorum) of them have to
-//! agree: so many that one is honest.
+//! The chain is a ledger that several nodes replicate. A validator is a node that votes on its
+//! records, and each decision needs the votes of a quorum of them, such as 3 of 4. A member is a
+//! validator of the current epoch. That is a period with fixed validators, which begins with the
+//! genesis (the chain's first document) or with a change of the validators.
+//!
+//! Nodes may lie, so a fact is believed only if `w` of them report it. `w` is the weak quorum: so
+//! many that one is honest.
 //!
 //! | module | subject |
 //! |---|---|

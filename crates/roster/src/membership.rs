@@ -1,8 +1,16 @@
 //! Decides which change of the validators is submitted next, and what the other changes wait for.
 //!
-//! An epoch is a period with fixed validators. A node that joins first follows the chain without a
-//! vote, and afterwards backfills: it copies the older records from its peers. A chain may have
-//! several owners, each of whom runs some of the validators. The rules:
+//! A validator, or member, is a node that votes, and a decision needs a quorum of them. An epoch is
+//! a period with fixed validators. A node that joins goes through these stages:
+//!
+//! 1. It is attested: it proves which pod it runs in and which key it holds.
+//! 2. It follows the chain without a vote, until it is near the head, the newest agreed record.
+//! 3. The change is submitted to the chain, and the node votes from the next epoch on.
+//! 4. It backfills: it copies the older records from its peers.
+//!
+//! A chain may have several owners, each of whom runs some of the validators. They sign each change
+//! before it is submitted. Our own validators are pods of a StatefulSet, and so have an ordinal.
+//! Records are numbered by their sequence. The rules:
 //!
 //! - One change is made at a time. Each ends an epoch.
 //! - No change is submitted unless a quorum of the validators *after* it participates now.
@@ -81,13 +89,14 @@ pub enum MembershipChange {
 /// Why a change is not submitted now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WaitReason {
-    /// Nothing is known about a divided chain.
+    /// The chain is divided: the validators report conflicting records at this sequence, so nothing
+    /// about it is believed.
     #[error(
         "validators report conflicting chain hashes at sequence {0}; compare the nodes' \
         records first"
     )]
     Divided(u64),
-    /// Too few validators report the epoch that is proven.
+    /// Too few validators confirm that this epoch, the newest that the operator knows, is current.
     #[error("too few validators report epoch {0} yet")]
     Epoch(u64),
     /// The node is not attested yet.
@@ -168,6 +177,7 @@ pub fn pending_changes(
 ) -> PendingChanges {
     let mut pending_changes = PendingChanges::default();
     let changes = desired_changes(participation, desired);
+    // A change that is being signed holds the others back only while it is still desired.
     let signing = desired.signing.filter(|change| changes.contains(change));
 
     for change in changes {
@@ -200,6 +210,7 @@ fn desired_changes(
         .filter(|ordinal| participation.at(*ordinal).is_none())
         .map(MembershipChange::Add);
 
+    // A member without an ordinal is no pod of ours. Its name tells which owner runs it.
     let is_surplus = |member: &&Member| match member.ordinal {
         Some(ordinal) => !stays(ordinal),
         None => !desired.is_shared || desired.expels == Some(owner_of(&member.name)),
@@ -294,6 +305,8 @@ fn joining_node_waits(
 /// Returns true if `own` has older records than all `others`, one of which failed to backfill.
 #[must_use]
 pub fn is_only_copy(own: History, others: &[History]) -> bool {
+    // `first` is the sequence of a node's oldest record. `is_truncated` says that its backfill
+    // ended because no peer supplied the records before that.
     let Some(oldest) = own.first else { return false };
     others.iter().any(|other| other.is_truncated)
         && others.iter().all(|other| other.first.is_none_or(|first| first > oldest))
@@ -320,8 +333,9 @@ pub fn backfilling(participation: &Participation, leaving_id: NodeId) -> Option<
         return must_stay.then(|| WaitReason::OnlyCopy(leaving.name.clone()));
     };
 
-    // `oldest` is the sequence back to which a staying validator needs the records: 1, the first,
-    // if that is unknown. A validator that runs elsewhere keeps its volume, so any copy suffices.
+    // `oldest` is the sequence back to which a staying validator must have the records. If the
+    // leaving one's oldest record is unknown, that is 1, the first of the chain. A validator that
+    // runs elsewhere keeps its volume, so `u64::MAX` lets any finished copy suffice.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
     let has_copy = staying().filter(|member| member.serves_history()).any(|member| {
         member.history.backfill_percent.is_none()
@@ -346,6 +360,7 @@ pub fn too_few(
         |member: &&Member| (member.votes() && !member.suspected) || planted!(AbsentCountsAfter);
 
     let size = staying().count() + joins;
+    // The quorum after the change follows from the new size and the chain's protocol version.
     let needed = if planted!(OldQuorumSuffices) {
         participation.quorum.q.min(size)
     } else {

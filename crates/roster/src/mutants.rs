@@ -1,8 +1,18 @@
 //! Deliberate bugs for mutation testing, each of which breaks one rule of this crate.
 //!
-//! The rules ask `planted!` whether their bug is switched on. The tests switch on one at a time,
-//! and check that random histories, or the test of that rule, fail. A member is "free" if it may be
-//! taken down regardless of the quorum.
+//! The crate decides which members (the validators of a chain, which vote) may be taken down in a
+//! rollout of a pod template, and which join or leave. Its rules ask the macro `planted!` whether
+//! their bug is switched on. The tests switch on one at a time, and check that the test of that
+//! rule fails, or a test that runs random histories: generated series of faults and changes.
+//!
+//! The variants use these terms:
+//!
+//! - A quorum is the number of members whose votes a decision needs.
+//! - A member "goes" when its pod is removed. It is "free" if it may go regardless of the quorum.
+//! - A member is "suspected" if the chain holds proof that it broke the protocol.
+//! - A member "dissents" if its chain hash, the hash over all its records, contradicts the others.
+//!   Its pod is then kept as "evidence".
+//! - A template has "proven itself" once a member has participated with it for a while.
 
 use std::cell::Cell;
 

@@ -1,12 +1,25 @@
 //! Derives the state of each member (a validator of the chain) from one poll of the nodes, and from
 //! their pods. The disruption budget and the membership changes are decided from the result.
 //!
-//! Invariant: a node is believed only about its own state, and only against its interest. Its claim
-//! to participate has to be confirmed by the members that are connected to it.
+//! Invariant: a node is believed only about its own state, and only if it admits that it does not
+//! vote. Its claim to participate has to be confirmed by the members that are connected to it.
 //!
-//! `w` is the weak quorum: so many validators that one of them is honest. A sequence is a record's
-//! position in the chain. A chain may have several owners, and only our own nodes can be polled.
-//! `planted!(..)` is false outside of mutation tests, so read it as `false`.
+//! Three similar terms differ in who confirms them:
+//!
+//! - A member is *ready* if it reports itself as connected to a quorum, caught up and accepting
+//!   writes.
+//! - It *participates* if it reports that it is a validator, and nothing shows that it is behind,
+//!   cut off or contradicting the others.
+//! - It *votes* if it participates, is ready, and enough peers confirm a connection to it. Only
+//!   such a member may be relied on.
+//!
+//! A decision needs a quorum, `q` of the `n` validators, and `f` of them may lie. `w` is the weak
+//! quorum: so many validators that one of them is honest. A sequence is a record's position in the
+//! chain, its chain hash covers all records up to it, and the head is the newest sequence that `w`
+//! nodes report alike. The roster lists the validators with their keys.
+//!
+//! A chain may have several owners, and only our own nodes can be polled. `planted!(..)` is false
+//! outside of mutation tests, so read it as `false`.
 
 use crate::{
     agree::{self, Agreement},
@@ -84,6 +97,7 @@ impl MemberState {
         match self {
             Self::Down | Self::Waiting | Self::Learner | Self::Checking | Self::Stale => true,
             Self::NotServing => !planted!(NotServingBlocks),
+            // A member in any of the remaining states may vote, so these arms are all false.
             Self::CatchingUp => planted!(LaggingIsFree),
             Self::Unreachable => planted!(UnreachableIsFree),
             Self::Dissenting => planted!(DissentingIsFree),
@@ -189,7 +203,8 @@ impl Participation {
 
     /// In a chain of several owners, describes those that have more members than may be faulty.
     ///
-    /// Each of them can stop the chain alone. If there is none, the chain has at least four owners.
+    /// Each of them can stop the chain alone. If there is none, the chain has at least four owners,
+    /// because each has fewer than a third of the members.
     #[must_use]
     pub fn dominant(&self) -> Vec<String> {
         if self.members.iter().all(Member::is_ours) {
@@ -251,7 +266,7 @@ pub fn evaluate(
     let chain = roster.chain.to_string();
     let quorum = roster.quorum;
 
-    // Only validators of this chain are witnesses for the others.
+    // Only the reports of this chain's validators count when the other members are judged.
     let reports: BTreeMap<NodeId, &SelfReport> = roster
         .validators
         .iter()
@@ -342,7 +357,7 @@ struct Evaluator<'a> {
 
 impl Evaluator<'_> {
     /// Returns how many others have to report a connection to a member: `w`, of which one is
-    /// honest.
+    /// honest. The cap is for a chain of one validator, which has no others.
     fn needed(&self) -> usize {
         self.roster.quorum.w.min(self.roster.quorum.n.saturating_sub(1))
     }
@@ -377,6 +392,7 @@ impl Evaluator<'_> {
             // A terminating pod may still respond, but nobody may count on its vote any more.
             (Some(_), _) if terminating => state_without_report(observation.pod.as_ref(), None),
             (Some(report), _) => self.state(validator, report),
+            // `Refused` means that the response proves the node not to be this validator.
             (None, Some(PollResponse::Refused(reason))) => {
                 (MemberState::Foreign, Some(reason.clone()))
             }
@@ -419,7 +435,10 @@ impl Evaluator<'_> {
     fn lag(&self, report: &SelfReport) -> u64 {
         let sequences = report.peers.iter().map(|peer| peer.sequence);
         let Quorum { n, q, .. } = self.roster.quorum;
-        // Two quorums overlap in 2q - n members, one of which is honest. A node has n - 1 peers.
+        // Two quorums overlap in 2q - n members, one of which is honest. The roster's `w` is not
+        // used, because it is lowered to 1 where our own pods are no quorum. The cap is the number
+        // of a node's peers. `believed` returns the highest sequence that `weak` peers have
+        // reached.
         let weak = (2 * q).saturating_sub(n).min(n.saturating_sub(1));
         believed(sequences, weak).unwrap_or_default().saturating_sub(report.sequence)
     }
@@ -477,6 +496,8 @@ impl Evaluator<'_> {
             return (MemberState::Isolated, wait_message());
         }
 
+        // A node that is not ready gets here if its disk is nearly full, or if too few others are
+        // ready to blame it. It participates, but `Member::votes` is false for it.
         let message = if report.ready { None } else { wait_message() };
         (MemberState::Participating, message)
     }
@@ -506,7 +527,8 @@ pub fn state_without_report(
         (Some(PodFacts { failure: Some(failure), .. }), _) => {
             (MemberState::Down, Some(failure.clone()))
         }
-        // Some networks refuse connections that a policy forbids, so the kubelet has to agree.
+        // A refused connection suggests that no process serves. But some networks also refuse what
+        // a NetworkPolicy forbids, so the kubelet has to report the pod as not ready too.
         (Some(pod), Some(PollResponse::NotServing(_))) if pod.running && !pod.ready => {
             (MemberState::NotServing, silence)
         }

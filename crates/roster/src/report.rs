@@ -3,6 +3,9 @@
 //!
 //! A sequence is a record's position in the chain, and its chain hash covers all records up to it.
 //! An epoch is a period with fixed validators, and a view is a period in it with one leader.
+//!
+//! A member, or validator, is a node that votes on the records, and a decision needs a quorum of
+//! the members. A payload is the data of one write by a client.
 
 /// A node's role in the chain, as the node itself reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +60,9 @@ pub struct SelfReport {
 
 impl SelfReport {
     /// Returns true if the node is a validator that is connected to a quorum and has caught up.
+    ///
+    /// A node that is short of disk space is not `ready`, but `storage_low` says that it meets the
+    /// other conditions.
     pub(crate) const fn has_caught_up(&self) -> bool {
         self.ready || self.storage_low
     }
@@ -104,7 +110,9 @@ pub struct PodFacts {
     /// When the pod was created, in Unix milliseconds.
     pub created_ms: Option<u64>,
     /// When the run of unproven pod templates began at the latest, in Unix milliseconds. A template
-    /// is proven once a member has participated with it for a while.
+    /// is proven once a member has participated with it for a while, and the run is all templates
+    /// since the last proven one. The value is the same for all pods. If the status records no such
+    /// run, it is the time of the StatefulSet's last change.
     pub template_ms: Option<u64>,
     /// Since when the pod is ready, in Unix milliseconds.
     pub ready_since_ms: Option<u64>,
@@ -122,7 +130,9 @@ pub enum PollResponse {
     NotServing(String),
     /// There was no response in time, for the given reason.
     Silent(String),
-    /// The response proves that the node is not the validator, for the given reason.
+    /// The response proves that the node is not the expected validator, for the given reason. It is
+    /// the operator that refuses the node here, whereas in `NotServing` the pod refuses the
+    /// connection.
     Refused(String),
 }
 

@@ -1,6 +1,7 @@
 //! Picks the member (a validator of the chain) whose pod is replaced next in a rolling update.
 //!
-//! This module only orders the candidates. Whether one may go is decided by [`Budget::allows`].
+//! This module only orders the candidates. Whether one may go is decided by [`Budget::allows`], the
+//! disruption budget, which checks that enough validators keep voting without it.
 
 use crate::{
     budget::{Allowance, Budget, Denial},
@@ -20,6 +21,8 @@ pub fn next(
     budget: &Budget<'_>,
     outdated: &[NodeId],
 ) -> Result<Option<(NodeId, Allowance)>, Denial> {
+    // The term names the leader, the validator that proposes the next records, as enough nodes
+    // report it to include an honest one.
     let term = budget.participation.agreement.term.as_ref();
     let leader = term.and_then(|term| term.leader.as_deref());
 
@@ -28,6 +31,7 @@ pub fn next(
         .filter_map(|id| budget.participation.member(*id))
         .filter(|member| has_live_pod(member))
         .collect();
+    // Within a rank, the leader sorts last, and the others from the highest id down.
     candidates.sort_by_key(|member| {
         let leads = leader == Some(member.name.as_str());
         (rank(member), leads, std::cmp::Reverse(member.id))
@@ -50,6 +54,10 @@ fn has_live_pod(member: &Member) -> bool {
 
 /// Returns a member's priority, lowest first: those that cast no vote, the suspected ones, the
 /// rest, and last those that are kept as evidence. `planted!` is false outside of mutation tests.
+///
+/// Evidence is a member that has another key or chain than expected (`Foreign`), or whose records
+/// contradict the others (`Dissenting`). The budget never lets it go. It ranks last so that its
+/// denial does not hide that of a member which could go later.
 fn rank(member: &Member) -> u8 {
     match member.state {
         MemberState::Foreign | MemberState::Dissenting => 3,

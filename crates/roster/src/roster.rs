@@ -1,5 +1,8 @@
 //! The validators of an epoch (a period in which they are fixed), and the pod of each.
 //!
+//! A validator, or member, is a node that votes. The chain knows it by its node id, and Kubernetes
+//! by the ordinal of its pod in the StatefulSet.
+//!
 //! A node id is assigned once and never reused, while a pod's ordinal is: after a validator was
 //! replaced, the same ordinal can have another id. So the two are never used for each other.
 //!
@@ -22,9 +25,10 @@ pub struct Validator {
 
 /// Returns how many of our pods have to report a fact for it to be believed.
 ///
-/// That is the weak quorum `w`: so many validators that one is honest. But if our pods are fewer
-/// than the quorum `q` that a decision needs, the chain can make progress while fewer than `w` of
-/// them respond. A single pod is then believed.
+/// That is the weak quorum `w`: so many validators that one is honest. But our pods may be fewer
+/// than the quorum `q` that a decision needs, because the other validators run elsewhere. The chain
+/// can then make progress while fewer than `w` of our pods respond, and only our pods can be
+/// polled. Requiring `w` would leave the operator without facts, so a single pod is believed.
 #[must_use]
 pub fn needed(validators: &Validators, is_pod: impl Fn(&str) -> bool) -> usize {
     let Quorum { q, w, .. } = validators.quorum();
@@ -41,7 +45,8 @@ pub struct Roster {
     pub validators: Vec<Validator>,
     /// The sizes of the chain's quorums. `w` is what [`needed`] says.
     pub quorum: Quorum,
-    /// The protocol version in force, which sets the quorum of any other number of validators.
+    /// The version of the consensus protocol that is in force. The size of a quorum depends on it,
+    /// so it is needed to compute the quorum after validators join or leave.
     pub protocol: u32,
 }
 

@@ -3,6 +3,11 @@
 //! An [`Assessment`] holds neither the planned steps nor their outcome. Its fields use these terms:
 //! the genesis is a chain's first document; a validator is a node that votes; an epoch is a period
 //! with one set of validators and keys; an attested node has proved its pod and its key.
+//!
+//! A quorum is the number of validators that a decision needs, and a payload is one write of a
+//! client. The gateway is the proxy through which clients reach the nodes. A cluster hibernates
+//! when all its pods are stopped and its volumes stay. A standby has no chain, and waits for a
+//! restore.
 
 use super::{
     Membership,
@@ -67,9 +72,10 @@ pub struct RestoreWarning {
 pub enum WarningKind {
     /// The restore may have lost records.
     RolledBack,
-    /// No record is lost, but the test write to the destination has failed.
+    /// No record is lost, but the Job's test write to the cluster's backup destination has failed.
     Unwritable,
-    /// The nodes lack only the older records, which a short restore leaves in the bucket.
+    /// The nodes lack only the older records. A short restore, which restores only the newest ones,
+    /// leaves them in the bucket.
     Short,
     /// No write to the destination was tested.
     Untested,
@@ -84,11 +90,12 @@ pub struct Assessment {
     pub identity: Option<ChainIdentity>,
     /// The validators, and whether each participates in consensus.
     pub participation: Participation,
-    /// Whether there was a later epoch than that of `participation`, with other validators or keys.
+    /// Whether the status names a later epoch than the nodes have proven to this operator.
+    /// `participation` may then have outdated validators or keys.
     pub lacks_epochs: bool,
     /// For how many milliseconds payloads have waited without a decision.
     pub waiting_ms: u64,
-    /// How far chain time is ahead of the validators' clocks, in milliseconds.
+    /// How far the time in the chain's records is ahead of the validators' clocks, in milliseconds.
     pub time_ahead_ms: u64,
     /// The fault of the operator's clock, if it has one.
     pub clock_fault: Option<String>,
@@ -106,14 +113,15 @@ pub struct Assessment {
     pub image_held: Option<String>,
     /// The validators' reports of their volumes.
     pub storage: Vec<StorageStatus>,
-    /// The ordinals of the volumes that have nothing free above their reserve.
+    /// The ordinals of the volumes that have nothing free above their reserve, the space that a
+    /// node keeps unused.
     pub(crate) full_volumes: Vec<usize>,
     /// Why an outdated pod is not replaced now.
     pub rollout_waits: Option<Denial>,
     /// Whether the StatefulSet is outdated, or its controller has not observed its newest template.
     pub stateful_set_pending: bool,
-    /// When the first pod template after the last one proven to work was applied, in Unix
-    /// milliseconds.
+    /// When the first pod template after the last proven one was applied, in Unix milliseconds. A
+    /// template is proven once a validator has participated with it for a while.
     pub unproven_since: Option<u64>,
     /// Validators whose pods are missing or new, and which are expected to participate again.
     pub returning: Vec<String>,
@@ -148,9 +156,11 @@ pub struct Assessment {
     pub restore_warning: Option<RestoreWarning>,
     /// How many pods are still there, if the cluster hibernates.
     pub hibernation: Option<usize>,
-    /// The state of the drain that precedes hibernation, if there is one.
+    /// The state of the drain, if there is one: before it hibernates, the cluster refuses clients
+    /// and waits until the bucket has all records.
     pub drain: Option<drain::Drain>,
-    /// Whether nothing is left of a chain that is being replaced, so that its status has to go.
+    /// Whether nothing is left of a chain that `kubectl creto restore --lost-quorum` replaces, so
+    /// that its status has to go.
     pub is_discarded: bool,
     /// The version of the nodes at bootstrap, if the genesis records it.
     pub bootstrap_version: Option<String>,
@@ -166,7 +176,8 @@ pub struct Assessment {
     pub gateway: Option<GatewayStatus>,
     /// Why the gateway does not serve clients as the spec asks.
     pub unready: Option<GatewayNotReady>,
-    /// Whether the gateway's newest pod template refuses writes for an unsaved backup key.
+    /// Whether the gateway's newest pod template refuses writes, because no person has saved the
+    /// generated backup key yet.
     pub gateway_holds_writes: bool,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
@@ -208,7 +219,9 @@ impl Assessment {
             .is_some_and(|report| report.storage_low || (!report.ready && has_no_space))
     }
 
-    /// Collects the facts that do not depend on the steps. Planning adds the others.
+    /// Collects the facts that do not depend on the steps. The other fields get placeholders, which
+    /// planning overwrites. That includes `stage`, which stays `Bootstrapped` unless something
+    /// keeps the chain from running.
     pub(super) fn new(
         view: &ClusterView,
         settings: &Settings,
@@ -234,6 +247,8 @@ impl Assessment {
             settled_image: None,
             supported_protocol: None,
             protocol: view.protocol(),
+            // `held_image` also judges the running image if the spec names none, but its message is
+            // about `spec.image`.
             image_held: held_image(view)
                 .filter(|_| view.cluster.spec.image.is_some())
                 .map(|held| held.message)
@@ -280,6 +295,7 @@ impl Assessment {
                 view.gateway_failure.as_deref(),
                 now_ms,
             )
+            // The gateway of a chain that is being replaced is stopped on purpose.
             .filter(|_| !view.cluster.is_being_replaced()),
             gateway_holds_writes: resources::gateway_holds_writes(&view.cluster, &view.live),
             gateway_warnings: view.gateway_warnings,
@@ -294,14 +310,17 @@ impl Assessment {
             missing_class: view.missing_class.clone(),
             is_standby_ready: false,
             bootstrap_rejection: view.reports.values().find_map(|report| match report {
+                // The TokenReview by which the node is attested has failed.
                 Report::Unreviewed(failure) => failure.rejection(),
                 _ => None,
             }),
         }
     }
 
-    /// Keeps what only an `earlier` round of the same reconcile could see: the round after the
-    /// bootstrap has neither the preflight measurements nor the restore.
+    /// Keeps what only an `earlier` round of the same reconcile could see.
+    ///
+    /// A reconcile may observe, plan and apply several times. The round after the bootstrap has
+    /// neither the preflight measurements nor the restore.
     #[must_use]
     pub(crate) fn after(self, earlier: Self) -> Self {
         let preflight = self.preflight.or(earlier.preflight);

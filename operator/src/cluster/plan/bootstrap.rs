@@ -3,6 +3,10 @@
 //! The genesis is the chain's immutable first document. It lists the keys of the validators (the
 //! nodes that vote), and the admin key signs it. So it is created only after every node is
 //! attested, which means that the node has proved which pod it runs in and which key it holds.
+//!
+//! The bootstrap is the start of the chain. A quorum is the number of validators that a decision
+//! needs. A ledger is a chain together with the chains that it was restored from, and the backup
+//! destination is the bucket that holds its backups.
 
 use super::step::Step;
 use crate::{
@@ -35,7 +39,8 @@ pub(super) enum BootstrapWait {
         /// The pods that are not attested, each with the reason.
         waits: Vec<String>,
     },
-    /// The backup destination may hold a ledger to restore.
+    /// The spec asks to wait for a restore, and no search has yet shown that the backup destination
+    /// holds no earlier ledger of this cluster.
     #[error("{0}")]
     Destination(String),
     /// The spec declares a standby, which only a restore gives a chain.
@@ -85,6 +90,8 @@ pub(super) fn attested(
         });
         let pod_is_live = view.pods.get(&ordinal).is_some_and(|pod| !pod.terminating);
         match view.reports.get(&ordinal) {
+            // `chain_id: None` means that the volume holds no chain yet. `possession` is the node's
+            // proof that it holds the key.
             Some(Report::Attested(Attested { key, possession, chain_id: None, .. }))
                 if volume_is_ours && pod_is_live =>
             {
@@ -152,6 +159,8 @@ pub(super) fn pushes(
         .filter_map(|member| Some((ordinal(&member.name)?, member)))
         .filter(|(ordinal, _)| !is_replaced(*ordinal))
         .filter_map(|(ordinal, member)| {
+            // A `Status` comes only from a node that has proved the key which the chain names for
+            // it.
             let Some(Report::Status(status)) = view.reports.get(&ordinal) else { return None };
             let ip = view.pods.get(&ordinal)?.ip?;
             let address = control_address(ip);

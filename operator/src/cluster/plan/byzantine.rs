@@ -3,8 +3,9 @@
 //! changes.
 //!
 //! In this very reconcile, `w` validators of the newest epoch (the current validator set) must
-//! report that the chain holds proof against the key that the node presents. That many include an
-//! honest one. If the pods alone are no quorum, any one of them suffices.
+//! report that the chain holds proof against the key that the node presents. `w` is so many that
+//! they include an honest one. A quorum is the larger number that a decision needs. If our pods
+//! alone are no quorum, because other validators run elsewhere, one pod's report suffices.
 //!
 //! One validator is replaced at a time, and only while a quorum remains without it. Its pod and its
 //! volume are deleted together, so it returns as after the loss of a volume: with a new key, and as
@@ -107,6 +108,8 @@ fn is_proven(view: &ClusterView, epoch: &ProvenEpoch, member: &Member, w: usize)
         }
         _ => false,
     };
+    // A `Status` comes only from a node that has proved the key which the chain names for it. A pod
+    // that was replaced already has another key, so it is not replaced again.
     matches!(own_report, Some(Report::Status(_)))
         && view.reports.values().filter(accuses).count() >= w
 }
@@ -121,6 +124,10 @@ fn check_removable(budget: &Budget<'_>, member: &Member) -> Result<(), Replaceme
         return Err(ReplacementWait::History(wait_reason));
     }
 
+    // The disruption budget judges a restart, but this removal destroys the key. So of its
+    // permissions only a remaining quorum suffices. `Free` means that the node casts no vote now,
+    // and the budget has then not checked the quorum. `Pauses` and `Accepted` mean that the chain
+    // stops until the validator is back, which without its key it never would be.
     match budget.allows(member.id)? {
         Allowance::QuorumStays => Ok(()),
         Allowance::Free => Err(ReplacementWait::Absent),

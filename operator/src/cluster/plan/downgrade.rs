@@ -4,6 +4,10 @@
 //!
 //! It is not enough to stop the rollout, because every pod that is deleted or evicted would return
 //! with that image. An image that nothing is known about is rolled out like any other.
+//!
+//! `status.imageHistory` records the newest protocol version that each earlier image supported. A
+//! person overrides the hold with the annotation `cretoai.io/accept-disruption`, for example
+//! because a tag now names a newer release.
 
 use crate::{cluster::view::ClusterView, version};
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
@@ -20,6 +24,8 @@ pub struct HeldImage {
 /// Returns the reason why the pods must not get `image`, as its tag or an earlier run shows it.
 fn rejection_reason(view: &ClusterView, image: &str, protocol: u32) -> Option<String> {
     let template = view.stateful_set().and_then(|set| set.image());
+    // The tag is only a guess at the release, so it does not count against an image that is in the
+    // template already or that the nodes ran last.
     let is_in_use = [template, view.running_image()].contains(&Some(image));
     if !is_in_use && has_old_tag(image) {
         return Some(version::too_old_message(&format!("image {image}"), "spec.image"));
@@ -39,11 +45,12 @@ fn has_old_tag(image: &str) -> bool {
     let name = image.split('@').next().and_then(|name| name.rsplit('/').next());
     let tag = name.and_then(|name| name.split_once(':')).map(|(_, tag)| tag);
     let release = tag.map(|tag| tag.trim_start_matches('v'));
-    // No release had such a number, and private builds often do.
+    // No release was numbered 0.0.x, and private builds often are, so such a tag says nothing.
     release.is_some_and(|release| !release.starts_with("0.0.") && version::is_too_old(release))
 }
 
-/// Returns the message for nodes that run a release that is too old, unless they get another image.
+/// Returns the message for nodes that run a release that is too old, unless the spec already names
+/// another image for them.
 pub(crate) fn too_old_image_message(view: &ClusterView) -> Option<String> {
     let cluster = &view.cluster;
     let is_upgrading = cluster.status.bootstrapped && cluster.is_changing_image();
@@ -53,10 +60,13 @@ pub(crate) fn too_old_image_message(view: &ClusterView) -> Option<String> {
 /// Returns the image to keep instead, if the desired one is too old and no person has accepted it.
 pub(crate) fn held_image(view: &ClusterView) -> Option<HeldImage> {
     let cluster = &view.cluster;
+    // Without a known protocol version there is nothing to compare an image with.
     let protocol = view.protocol()?;
     let desired = cluster.spec.image.as_deref().or(view.running_image())?;
     let reason = rejection_reason(view, desired, protocol)?;
 
+    // The image to keep is the first acceptable one of: that in the template, the earlier ones from
+    // the newest back, and the one that the nodes ran last. If there is none, nothing is held.
     let live = view.stateful_set().and_then(|set| set.image());
     let history = cluster.status.image_history.iter().rev().map(|entry| entry.image.as_str());
     let mut candidates = live.into_iter().chain(history).chain(view.running_image());

@@ -1,8 +1,12 @@
 //! Assesses the drain that precedes hibernation: the cluster first refuses clients, and stops its
 //! nodes once the archive (the continuous backup in the bucket) has all records.
 //!
+//! Hibernation stops all pods and keeps the volumes. It is the first half of a switchover, the
+//! planned move of a ledger to another cluster, which restores the archive. The archiver is the pod
+//! that writes the archive, and the gateway is the proxy through which clients reach the nodes.
+//!
 //! Records are numbered by their sequence. A quorum is `q` validators, the nodes that vote, and any
-//! `w` validators include an honest one.
+//! `w` validators include an honest one. The archiver needs a quorum to certify (sign) the records.
 //!
 //! Only validators that respond after clients were refused can establish where the chain ends.
 //! `status.sequence` is merely a lower bound: if ten events are acknowledged while the operator is
@@ -36,7 +40,8 @@ pub enum DrainWaitReason {
     Clients,
     /// The archive has another history than the validators.
     Rollback,
-    /// The current client list has not reached the bucket.
+    /// The current client list, which says whose tokens the gateway admits, has not reached the
+    /// bucket.
     ClientList,
     /// The archive lacks records, and a quorum can certify them.
     Archiver,
@@ -63,6 +68,8 @@ pub(super) fn assess<'a>(
     let archived = archived.map_or(0, i64::unsigned_abs);
     // This is the highest sequence that `w` nodes have reached, so a faulty one cannot inflate it.
     let reported = believed(node_statuses(view).map(|node| node.sequence), quorum.w);
+    // The archive lacks records if the nodes, or the last status, show a later sequence than it
+    // has.
     let lacks_records =
         reported.max(cluster.status.sequence.map(i64::unsigned_abs)) > Some(archived);
 
@@ -103,20 +110,25 @@ fn node_statuses(view: &ClusterView) -> impl Iterator<Item = &NodeStatus> {
 /// Returns what must happen before the archive's sequence can be compared with the validators'.
 fn unmet_precondition(view: &ClusterView) -> Option<DrainWaitReason> {
     let cluster = &view.cluster;
-    // Pending writes get at least one reconcile to become final.
+    // Pending writes get at least one reconcile to become final: this reason is in the status only
+    // if an earlier reconcile was already draining.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
+    // An open node serves every client. Fewer than `w` of them do not hold the drain up, because
+    // they may all be faulty.
     let open = node_statuses(view).filter(|node| node.gateway.is_none()).count();
     if !has_waited || view.gateway_remains || open >= view.quorum().w {
         return Some(DrainWaitReason::Clients);
     }
 
-    // After a rollback the archive's sequence belongs to another history.
+    // The archiver reports a rollback if most validators lack a record that it has archived. The
+    // archive's sequence then belongs to another history.
     let problems = cluster.status.archive.as_ref().map_or(&[][..], |archive| &archive.problems);
     if problems.iter().any(|code| code == ROLLBACK) {
         return Some(DrainWaitReason::Rollback);
     }
 
-    // A revocation reaches the bucket only through a new archiver pod. If the old one sufficed, a
-    // client that was revoked just before a switchover would be admitted again after it.
+    // A revocation reaches the bucket only through a new archiver pod, so the drain waits for that
+    // pod. Otherwise a client that was revoked just before a switchover would be admitted again
+    // after it.
     view.awaits_client_list.then_some(DrainWaitReason::ClientList)
 }

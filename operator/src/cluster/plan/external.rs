@@ -8,6 +8,10 @@
 //! Invariants: a change is submitted only if a quorum of the resulting validators participates now.
 //! The next machine joins only once the previous one participates, because whatever keeps one from
 //! voting, such as a firewall, may affect them all.
+//!
+//! A reconfiguration is the signed change that the chain executes, and it starts a new epoch. A
+//! learner copies the chain without a vote. A quorum is the number of validators that a decision
+//! needs. The chain accepts each key only once, so a key that has left never returns.
 
 use super::step::{Reconfiguration, ReconfigurationKind};
 use crate::{
@@ -69,6 +73,7 @@ fn is_connected_to(view: &ClusterView, validator: &Contact, machine: &GenesisMem
     let ordinal = view.cluster.names.ordinal(&validator.pod);
     let report = ordinal.and_then(|ordinal| view.reports.get(&ordinal));
     let key = machine.key.fingerprint().to_string();
+    // `guests` has the key fingerprints of the connected nodes that are no validators.
     matches!(report, Some(Report::Status(status)) if status.guests.contains(&key))
 }
 
@@ -92,6 +97,7 @@ fn joins(
         ),
     };
 
+    // Connected validators sort first, because only they can forward the change to the machine.
     recipients.sort_by_key(|validator| !is_connected_to(view, validator, machine));
     let is_connected =
         recipients.first().is_some_and(|validator| is_connected_to(view, validator, machine));
@@ -123,6 +129,7 @@ fn unmet_rule(
     change: &Change,
     joined: Option<NodeId>,
 ) -> Option<String> {
+    // Which validator leaves, and how many join. The last arm is for `Add`.
     let (removed, added) = match change {
         Change::Replace { id, .. } => (Some(*id), 1),
         Change::Remove { id } => (Some(*id), 0),
@@ -162,8 +169,9 @@ pub(super) fn next(
     let cluster = &view.cluster;
     let mut next = Next::default();
 
-    // Without the list, validators that are not pods are removed as surplus elsewhere. And if only
-    // an earlier epoch is known, a machine may have become a validator since.
+    // The list applies only to a chain of one owner. Without `spec.members`, the planning of the
+    // pods removes validators that are not pods. And if only an earlier epoch is known
+    // (`lacks_epochs`), a machine may have become a validator since.
     let has_list = cluster.spec.members.is_some() && cluster.spec.owners().is_none();
     if !has_list || view.lacks_epochs() {
         return next;
@@ -174,6 +182,7 @@ pub(super) fn next(
     let surplus = members
         .filter(|member| cluster.names.ordinal(&member.name).is_none() && !is_listed(&member.name))
         .map(|member| leaves(recipients.to_vec(), member));
+    // While it builds the changes, this also lists each new machine as a candidate for the status.
     let joining = non_validators(view, epoch).map(|machine| {
         let desired = joins(view, epoch, recipients.to_vec(), machine);
         if matches!(desired.change, Change::Add { .. }) {
@@ -192,6 +201,7 @@ pub(super) fn next(
     });
     let desired: Vec<DesiredChange> = joining.chain(surplus).collect();
 
+    // The first change that need not wait is chosen, so joins go before removals.
     for DesiredChange { change, description, waits, recipients } in desired {
         if let Some(reason) = waits.or_else(|| unmet_rule(participation, &change, joined)) {
             if next.waits.is_empty() {

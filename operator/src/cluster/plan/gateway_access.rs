@@ -2,14 +2,21 @@
 //! is the proxy that authenticates clients, and it has a key by which the nodes recognize it. The
 //! planner uses this module to order its steps when `spec.api` changes.
 //!
-//! A node is closed if it serves only one key, and open if it serves everybody.
-//! A cluster that starts with authentication is closed from the start, and none of its nodes ever
-//! opens. Any other cluster is closed until its generated backup key is saved.
+//! A node is closed if it serves only one key, and open if it serves everybody. A cluster that
+//! starts with authentication is closed from the start, and none of its nodes ever opens. Any other
+//! cluster is closed until a person has saved the backup key that the operator generated, because
+//! its backups would be unreadable if that key were lost.
 //!
 //! Apart from that, clients are never cut off. The nodes serve only the gateway once the Service
 //! selects it and all of its pods have its key. The Service selects the nodes again only once they
 //! serve everybody, and no route exposes the Service. External clients are admitted only while all
 //! gateway pods require tokens.
+//!
+//! So a gateway is added to a running cluster in this order, and removed in the reverse one:
+//!
+//! 1. The gateway gets its key, and its pods start.
+//! 2. The Service for clients selects the gateway instead of the nodes.
+//! 3. Each validator (a node that votes) is told to serve only that key.
 
 use super::{membership::validators, step::Step};
 use crate::{
@@ -38,7 +45,13 @@ fn admitted_keys<'a>(
 }
 
 /// Returns the only key that a node may serve from its start, if the cluster is closed.
+///
+/// `closes_nodes` says that the cluster authenticates or has not saved its backup key, and
+/// `gateway_serves` that the Service is to select the gateway. While the gateway has no key yet,
+/// the node serves nobody.
 pub(crate) fn initial_key(view: &ClusterView) -> Option<Hash> {
+    // Without a gateway, the nodes themselves refuse all clients until the backup key is saved
+    // (`holds_writes`).
     if view.cluster.spec.api.is_none() {
         return view.cluster.holds_writes().then_some(NOBODY);
     }
@@ -96,8 +109,9 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     }
 
     if view.cluster.is_being_replaced() {
-        // A chain that is being replaced must acknowledge no more writes. The gateway is stopped,
-        // but its pod on an unreachable Node keeps running, so the nodes refuse its key as well.
+        // A chain that `kubectl creto restore --lost-quorum` is replacing must acknowledge no more
+        // writes. The gateway is stopped, but its pod on an unreachable Node keeps running, so the
+        // nodes refuse its key as well.
         let nobody = NOBODY.to_string();
         let open = admitted_keys(view, epoch)
             .into_iter()
@@ -105,7 +119,8 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
         return open.map(|(to, _)| Step::AdmitGateway { to, key: Some(NOBODY) }).collect();
     }
 
-    // Before hibernation, the cluster refuses clients, so every node that is still open closes.
+    // Before hibernation stops all pods, the cluster drains: it refuses clients until the bucket
+    // has all records. So every node that is still open closes.
     if view.cluster.drains() {
         let open =
             admitted_keys(view, epoch).into_iter().filter(|(_, admitted)| admitted.is_none());
@@ -133,6 +148,8 @@ fn follow_gateway(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let key = if is_key_ready { desired_key } else { None };
     let fingerprint = desired_key.map(|key| key.to_string());
 
+    // A node is left alone if it serves the desired key already, or if it is open and has to stay
+    // so for now.
     let mut steps = Vec::new();
     for (to, admitted) in admitted_keys(view, epoch) {
         let has_desired_key = admitted == fingerprint.as_deref();

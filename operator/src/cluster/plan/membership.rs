@@ -14,6 +14,17 @@
 //! node then copies the chain from the other owners' validators, and submits its own
 //! reconfiguration. `spec.owners()` is `spec.members` if there are several owners. With one owner,
 //! `spec.members` lists its machines outside of Kubernetes.
+//!
+//! Further terms:
+//!
+//! - A quorum is the number of validators that a decision needs. The disruption budget allows a
+//!   restart only if the chain can do without that validator.
+//! - A sequence is a record's number, and the chain hash covers all records up to it.
+//! - A `Report::Status` is the response of a validator that proved its key. A `Report::JoiningNode`
+//!   is that of a node whose key is no validator's.
+//! - A `MembershipChange` is the roster crate's choice among the pods. It becomes a
+//!   `Reconfiguration`, the planned step, whose `Change` is what the chain executes. A field named
+//!   `order` holds the change to submit now.
 
 use super::{
     byzantine, external, owners, protocol, rejoin, rotation, signatures,
@@ -81,6 +92,7 @@ pub(super) fn steps(
     let now_ms = budget.now_ms;
     let Some(epoch) = view.epoch.as_deref() else { return Default::default() };
 
+    // The steps up to the learners' are planned in every reconcile, whichever change has its turn.
     let mut steps = record_membership(view, epoch);
     let is_epoch_recorded = steps.is_empty();
     steps.extend(rejoin::steps(view, &validators(view, epoch)));
@@ -150,7 +162,7 @@ fn replaces_suspects(view: &ClusterView) -> bool {
 
 /// Returns true if the joining node at `ordinal` may copy the chain as a learner.
 ///
-/// If the policy leaves a lost volume to a person, the validator's new volume stays empty.
+/// If `spec.remediation` leaves a lost volume to a person, the validator's new volume stays empty.
 fn may_copy_chain(
     view: &ClusterView,
     participation: &Participation,
@@ -197,6 +209,7 @@ fn pod_changes(
         (*ordinal, candidate)
     });
 
+    // `signing` is the change for which this owner is already collecting the others' signatures.
     let signing = signatures::signing(view, epoch, budget.now_ms);
     let first = first_validator(view, epoch, joining_nodes, replaces_lost(view), signing);
     let is_first_validator = first.is_some();
@@ -473,8 +486,8 @@ impl Planner<'_> {
 
 /// Returns the reconfiguration that replaces the admin key, if the spec asks for that.
 ///
-/// It precedes all others, because the operator cannot sign with a key that the chain does not
-/// know.
+/// The spec then already names the new key, which the chain does not know yet. The change precedes
+/// all others, because the operator cannot sign them with an unknown key.
 fn admin_key_change(view: &ClusterView, epoch: &ProvenEpoch) -> Option<Reconfiguration> {
     let AdminKey::Present { key, .. } = &view.admin_key else { return None };
     let is_replaced = epoch.validators.admins.holds(key);
@@ -495,6 +508,7 @@ fn can_commit(participation: &Participation, epoch: &ProvenEpoch) -> bool {
     // `divided_at` is a sequence at which the validators report conflicting chain hashes.
     let is_divided = participation.agreement.divided_at.is_some();
     // The term is the epoch and the leader on which enough nodes agree to include an honest one.
+    // `quorum.q` is the number of votes that a decision needs.
     let term = participation.agreement.term.as_ref();
     let is_current_epoch = term.is_some_and(|term| term.epoch == epoch.validators.epoch.0);
     let voters = participation.members.iter().filter(|member| member.votes()).count();
@@ -524,6 +538,8 @@ fn quorum_loss(view: &ClusterView, participation: &Participation) -> Option<Stri
     let is_certain = is_epoch_confirmed && !view.lacks_epochs();
 
     // An earlier backup lacks what became final since. Only a single owner can replace a chain.
+    // `resubmit` writes the final records after the old chain's last checkpoint into the restored
+    // one.
     let spec = &view.cluster.spec;
     let remedy = if spec.members.is_none() && spec.backup.is_some() {
         "run `kubectl creto restore --lost-quorum`"
@@ -561,6 +577,8 @@ fn first_validator(
     }
 
     let members = &epoch.validators.members;
+    // The owner is new if no validator has the name of one of its pods. Only then is a pod added.
+    // Otherwise a pod can only replace the validator of its name.
     let is_new = members.iter().all(|member| view.cluster.names.ordinal(&member.name).is_none());
     let fresh =
         joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
@@ -701,6 +719,7 @@ fn learner_steps<'a>(
     let mut steps = Vec::new();
     let mut learners = Vec::new();
     for (contact, joining_node) in joining_nodes.take(MAX_LEARNERS) {
+        // A node without a chain id has no genesis yet.
         if joining_node.status.chain_id.is_none() {
             steps.push(Step::PushGenesis {
                 to: contact.clone(),
@@ -711,6 +730,8 @@ fn learner_steps<'a>(
         learners.push(contact.key.clone());
     }
 
+    // The remote learners are the joining nodes of other owners, and machines outside of
+    // Kubernetes.
     learners.extend(signatures::learners(view, epoch, now_ms).into_iter().take(MAX_LEARNERS));
     learners.extend(external::learners(view, epoch).take(MAX_LEARNERS));
     let members = validators(view, epoch);
@@ -725,6 +746,7 @@ fn learner_steps<'a>(
 /// It records only an epoch that `w` validators confirm, which is enough to include an honest one.
 fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let needs_stable_checkpoint = false;
+    // Epoch 0 has the validators of the genesis, so there is nothing to record.
     if epoch.validators.epoch.0 == 0 || !view.confirms_epoch(needs_stable_checkpoint) {
         return Vec::new();
     }
@@ -732,7 +754,8 @@ fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let members = view.validators();
     let mut steps = Vec::new();
     if let GenesisConfigMap::Present { genesis, validators, .. } = &view.genesis {
-        // If nothing is recorded, the members of the genesis count.
+        // `validators` is the record on the ConfigMap. If there is none, the members of the genesis
+        // count.
         let founders = genesis.genesis.members.iter();
         let founders = founders.filter_map(|member| view.cluster.names.ordinal(&member.name));
         if validators.clone().unwrap_or_else(|| founders.collect()) != members {
@@ -760,10 +783,10 @@ fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
 
 /// Returns the restart of the next node whose key can never vote again.
 ///
-/// On start the node loads its next key, or else generates one. It does not vote, so removing it
-/// costs no disruption budget, even if its validator is to leave. Such a node either presents a key
-/// that the chain has already used, or runs on an older copy of its volume (`Stale`). The latter
-/// restarts only if the policy `replaces` lost volumes.
+/// On start the node loads the next key that a rotation has prepared, or else generates one. It
+/// does not vote, so removing it costs no disruption budget, even if its validator is to leave.
+/// Such a node either presents a key that the chain has already used, or runs on an older copy of
+/// its volume (`Stale`). The latter restarts only if `spec.remediation` `replaces` lost volumes.
 fn restart_for_new_key(
     view: &ClusterView,
     epoch: u64,
@@ -777,6 +800,8 @@ fn restart_for_new_key(
 
     let is_key_used = |report: &Report| match report {
         Report::JoiningNode(joining_node) => {
+            // The node must have reached the current epoch, and so have learned that its key is
+            // out.
             joining_node.status.epoch == epoch && view.is_key_used(&joining_node.key)
         }
         _ => false,

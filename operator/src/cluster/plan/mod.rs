@@ -6,6 +6,20 @@
 //! attested once it has proved which pod it runs in and which key it holds. The operator
 //! authenticates to the nodes with the control key.
 //!
+//! The plan depends on how far the cluster has come:
+//!
+//! 1. The admin key and the control key are generated.
+//! 2. The objects are created, and the nodes start and are attested.
+//! 3. The genesis is created and pushed to the nodes. This is the bootstrap.
+//! 4. From then on the objects are repaired, the membership (the set of validators) follows the
+//!    spec, and outdated pods are replaced. Each change of the membership is a reconfiguration, and
+//!    starts a new epoch.
+//!
+//! The chain identity says which chain the pods belong to. The gateway is the proxy through which
+//! clients reach the nodes. The safeguards are the protections in force, such as the encryption of
+//! backups. They are recorded so that a later spec can be compared with them. The budget allows a
+//! restart only if a quorum, the number of validators that a decision needs, can be kept.
+//!
 //! Invariants:
 //!
 //! - Nothing is done while a terminal error needs a person's decision.
@@ -87,6 +101,8 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
     let can_continue = view.cluster.status.bootstrapped && has_pods;
 
     // While `kubectl creto restore --lost-quorum` deletes the chain, nothing may be repaired.
+    // Unless something blocks it, `identity::decide` finds the chain from the keys, the genesis and
+    // the volumes that exist.
     let decision = match (replacement::waits(view), &name_conflict) {
         (Some(message), _) => Err(Blocker::Terminating(message)),
         (None, Some(error)) if !can_continue => Err(Blocker::Refused(error.clone())),
@@ -102,6 +118,7 @@ pub fn plan(view: &ClusterView, settings: &Settings, now_ms: u64) -> Plan {
             plan.assessment.stage =
                 Stage::Bootstrapping("the admin key is being generated".to_string());
             plan.steps.push(Step::CreateAdminKey);
+            // `Ok(None)` means that the control key's Secret does not exist.
             if view.control_key == Ok(None) {
                 plan.steps.push(Step::CreateControlKey);
             }
@@ -207,6 +224,8 @@ fn plan_chain(
 ) {
     maintain_genesis(view, plan);
 
+    // These steps set or remove the owner references that delete the volumes, the genesis and the
+    // admin key with the CretoCluster.
     let retention = volumes::retention(view, identity);
     // If the volumes are to outlive the CretoCluster (`goes: false`), no node may accept writes
     // until their owner references are removed. So the genesis is pushed to no node before that.
@@ -235,11 +254,13 @@ fn plan_chain(
         // One of several owners rewrites its file for the others, if that is missing.
         plan.steps.extend(ceremony::again(view, &signed.genesis));
     }
+    // These validators do not run the newest node configuration yet.
     plan.assessment.behind = behind(view, &object_steps);
     plan.steps.extend(object_steps);
     plan.steps.extend(repair::retry_pods(view, now_ms));
     plan.steps.extend(volumes::expansions(view));
     if revision.is_some() {
+        // The StatefulSet recreates these claims, so it must have its newest claim template first.
         plan.steps.extend(volumes::failed_claims(view, identity));
     }
 
@@ -361,7 +382,7 @@ fn is_hibernating(view: &ClusterView) -> bool {
     view.cluster.hibernates() && (is_stopped || !view.cluster.spec.paused)
 }
 
-/// Returns the StatefulSet revision that all pods should have.
+/// Returns the StatefulSet revision that all pods should have, once it is settled.
 ///
 /// It is `None` while `object_steps` change the StatefulSet, or its controller has not seen the
 /// newest template. No pod then counts as outdated, and none restarts for a rollout or a resize.
@@ -414,7 +435,8 @@ fn assess_pods(
         shared(view, assessment.participation.quorum, "in zone", |pod| &pod.zone);
 }
 
-/// Plans the membership changes of a bootstrapped chain, without those that need a lost admin key.
+/// Plans the membership changes of a bootstrapped chain. If the admin key is lost, the steps that
+/// need its signature are left out.
 fn plan_membership(
     view: &ClusterView,
     identity: &ChainIdentity,
@@ -524,6 +546,7 @@ fn plan_genesis(
 ) {
     let preflight = plan.assessment.preflight.as_ref();
     let participation = &plan.assessment.participation;
+    // The founders are the validators that the genesis will list, with the admin key.
     let founders = attested(view, identity, participation, pods_are_current, preflight);
     plan.assessment.stage = match founders {
         Ok((admin, members)) if view.cluster.spec.owners().is_some() => {
@@ -532,7 +555,8 @@ fn plan_genesis(
             Stage::Bootstrapping(waits)
         }
         Ok((admin, mut members)) => {
-            // Only pods restore a backup. The machines outside join that chain later.
+            // `external` lists validators on machines outside of Kubernetes. `spec.bootstrap` asks
+            // for a restore, and only pods restore a backup, so the machines join that chain later.
             if view.cluster.spec.bootstrap.is_none() {
                 members.extend(view.cluster.external.iter().cloned());
             }
@@ -545,6 +569,7 @@ fn plan_genesis(
             Stage::Bootstrapping("all nodes are attested, the genesis is being created".to_string())
         }
         Err(waits) => {
+            // A standby is a cluster that starts no chain of its own, and waits for a restore.
             plan.assessment.is_standby_ready = matches!(waits, BootstrapWait::Standby(_));
             Stage::Bootstrapping(waits.to_string())
         }

@@ -1,12 +1,19 @@
 //! Decides who joins and who leaves the owners of a running chain, and names them for the status.
 //! Membership planning turns the result into a reconfiguration.
 //!
-//! Each owner runs its own operator and has one admin key, and a quorum of these keys signs every
-//! change. An owner introduces itself with an offer: a file in the ceremony ConfigMap that has its
-//! name and its admin key. A person verifies the key of an owner who joins.
+//! Each owner runs its own operator and some of the validators (the nodes that vote). It has one
+//! admin key, and a quorum of these keys, such as 3 of 4, signs every change. Such a change is a
+//! reconfiguration, and starts a new epoch. An owner introduces itself with an offer: a file that
+//! has its name and its admin key, in the ceremony ConfigMap through which the owners exchange
+//! files.
 //!
-//! Offers are unsigned, so an offer names a key only once: the name is then kept in
-//! `status.owners`, and later offers do not change it.
+//! A person verifies the key of an owner who joins, and writes its fingerprint into
+//! `spec.members.admits`. `spec.members.expels` names an owner who is to leave, by name or by
+//! fingerprint. Its validators are removed first, and then its admin key.
+//!
+//! The genesis, the chain's first document, names the founding owners. For later ones the chain
+//! knows only the key, and the name comes from an offer. Offers are unsigned, so an offer names a
+//! key only once: the name is then kept in `status.owners`, and later offers do not change it.
 
 use super::step::ReconfigurationKind;
 use crate::cluster::view::{AdminKey, ClusterView, GenesisConfigMap};
@@ -70,6 +77,8 @@ fn is_owner(view: &ClusterView, epoch: &ProvenEpoch, name: &str) -> bool {
 
 /// Returns `status.owners`: the current owners, then the former ones.
 pub(super) fn listed(view: &ClusterView) -> Vec<OwnerStatus> {
+    // `lacks_epochs` says that the status knows a later epoch than the nodes have proven to this
+    // operator. The list in the status is then newer, and is kept.
     let is_current = view.cluster.spec.owners().is_some() && !view.lacks_epochs();
     let Some(epoch) = view.epoch.as_deref() else { return view.cluster.status.owners.clone() };
     if !is_current {
@@ -97,8 +106,10 @@ fn by_fingerprint<'a>(epoch: &'a ProvenEpoch, text: &str) -> Option<&'a Hash> {
 /// Returns the name of the owner whose validators `spec.members.expels` removes.
 pub(super) fn expelled<'a>(view: &'a ClusterView, epoch: &ProvenEpoch) -> Option<&'a str> {
     let text = view.cluster.spec.owners()?.expels.as_deref()?;
+    // A text that is no fingerprint of an admin key is taken as the owner's name.
     let Some(key) = by_fingerprint(epoch, text) else { return Some(text) };
-    // A former owner may have been admitted again with another key.
+    // A former owner may have been admitted again with another key. The fingerprint of its old key
+    // must not remove its new validators.
     let is_present = epoch.validators.admins.keys.iter().any(|admin| admin.fingerprint() == *key);
     name_of(view, epoch, key).filter(|name| is_present || !is_owner(view, epoch, name))
 }
@@ -154,6 +165,7 @@ pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -
         _ => return None,
     };
 
+    // A validator's name starts with that of its owner: `alice-0` belongs to `alice`.
     let owner = owner_of(validator);
     (!signers.contains(&owner)).then(|| {
         format!(
@@ -206,6 +218,7 @@ pub(super) fn desired(
         return Ok(None);
     }
 
+    // `of_owners` computes how many of the keys have to sign. `is_sound` checks their number.
     let next = AdminPolicy::of_owners(keys);
     if next.is_sound() {
         Ok(Some((describe(view, epoch, &next), ReconfigurationKind::Owners(next))))

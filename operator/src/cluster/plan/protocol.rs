@@ -2,10 +2,15 @@
 //! genesis (the first document) of a new chain, and as the last of a running chain's membership
 //! changes. An epoch is a period with one set of validators, the nodes that vote.
 //!
-//! A new chain names the newest one in its genesis. An older chain of one owner is raised to
-//! [`DEFAULT_PROTOCOL`] once all its validators support that. The version after it changes the
-//! quorum of six validators, and cannot be undone, so only the owner asks for it. The annotation
-//! [`PROTOCOL_VERSION`] pins a chain, and raises it if it is below.
+//! A new chain names the newest one, `PROTOCOL`, in its genesis. Moving a running chain to a higher
+//! version is called a raise, and cannot be undone. An older chain of one owner is raised to
+//! [`DEFAULT_PROTOCOL`], version 3, once all its validators support that. Under version 4, six
+//! validators decide with four votes instead of five, so only the owner asks for it. The annotation
+//! [`PROTOCOL_VERSION`] pins a chain to a version, and raises it if it is below.
+//!
+//! A chain may have several owners, each with an operator of its own. It is never raised
+//! automatically. The gateways (the proxies for clients) and the backup pods also have to support
+//! version 4 before a chain gets it.
 
 use super::step::ReconfigurationKind;
 use crate::cluster::view::{ClusterView, Pod};
@@ -14,6 +19,8 @@ use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOCOL_4};
 
 /// Returns the version for the genesis of a new chain.
+///
+/// A pinned version is clamped to those that a genesis may name.
 pub(super) fn of_new_chain(view: &ClusterView) -> u32 {
     view.cluster.protocol.map_or(PROTOCOL, |pinned| pinned.clamp(GENESIS_PROTOCOL, PROTOCOL))
 }
@@ -26,6 +33,9 @@ fn supported_versions<'a>(
 ) -> impl Iterator<Item = (&'a str, Option<u32>)> {
     let is_shared = view.cluster.spec.owners().is_some();
     epoch.validators.members.iter().filter_map(move |member| {
+        // A validator without an ordinal is no pod here. In a chain of one owner it is a machine
+        // outside of Kubernetes, which is not polled. Its version stays `None`, and prevents a
+        // raise.
         let ordinal = view.cluster.names.ordinal(&member.name);
         let newest = ordinal.and_then(|ordinal| view.supported_protocol(ordinal));
         (ordinal.is_some() || !is_shared).then_some((member.name.as_str(), newest))
@@ -38,6 +48,7 @@ pub(super) fn wait_reason(
     epoch: &ProvenEpoch,
     protocol: u32,
 ) -> Option<String> {
+    // `None` is less than any version, so a validator that does not respond is missing too.
     let missing = supported_versions(view, epoch).filter(|(_, newest)| *newest < Some(protocol));
     let missing: Vec<&str> = missing.map(|(name, _)| name).collect();
     if !missing.is_empty() {
@@ -48,6 +59,7 @@ pub(super) fn wait_reason(
         ));
     }
 
+    // `before_protocol_4` names the gateway and backup pods that may not support version 4.
     (protocol >= PROTOCOL_4 && !view.before_protocol_4.is_empty()).then(|| {
         format!(
             "protocol version {protocol} needs every gateway to report that it supports it, and \
@@ -113,12 +125,15 @@ pub(super) fn desired(
 
 /// Returns advice on raising the version, for a chain that is pinned or has several owners.
 pub(super) fn offer(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
+    // This is the highest version that all validators support. The minimum is `None` if one of them
+    // does not respond. Version 4 is never suggested.
     let newest = supported_versions(view, epoch)
         .map(|(_, newest)| newest)
         .min()
         .flatten()?
         .min(DEFAULT_PROTOCOL);
     let current = epoch.validators.protocol;
+    // `lacks_epochs` says that there is a later epoch than `epoch`, which may have the raise.
     (newest > current && !view.lacks_epochs()).then(|| {
         format!(
             "all validators here support protocol version {newest}, and {current} is in force; \

@@ -5,6 +5,20 @@
 //! a Job that writes the old records into every node. [`gate_genesis`] withholds the genesis until
 //! that is complete, and then records the end of the old chain in it as its origin.
 //!
+//! A restore takes these stages, over several reconciles:
+//!
+//! 1. `target` resolves the spec to a backup, a point in it, and its bucket (the destination).
+//! 2. The Job gets a key of its own, and the nodes are told to accept records from that key.
+//! 3. The Job runs. If it ends and the nodes still lack records, it is deleted and created again.
+//! 4. All nodes report the same end of the old chain.
+//! 5. The operator waits until the old chain's payloads (the clients' writes) have expired, so that
+//!    none can be submitted again and execute twice. Then the genesis is created.
+//!
+//! A validator is a node that votes, a sequence is a record's number, and a checkpoint is the state
+//! after a sequence, signed by a quorum of the validators. A short restore (`newestMb`) restores
+//! only the newest records. A history reader, a separate Deployment, then serves the older ones
+//! from the bucket.
+//!
 //! Invariant: the genesis is created only when *every* validator has all records, replayed up to
 //! the same checkpoint that a quorum of the old chain signed. The chain id comes from the spec or
 //! from the CretoBackup, never from the bucket, and no single node is trusted. The new chain has an
@@ -37,7 +51,10 @@ use std::time::Duration;
 
 /// How long a finished Job stays before it is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The codes of a Job's warnings that mean no rollback. The nodes themselves report a pending tail.
+/// The codes of a Job's warnings that mean no rollback, that is, no unintended loss of records.
+///
+/// A tail is the final records after the old chain's last checkpoint, which a person submits again.
+/// The nodes themselves report a tail that is still pending.
 const HARMLESS_WARNINGS: [&str; 7] = [
     "abandoned_chain",
     "copied_chain",
@@ -54,6 +71,7 @@ pub(crate) type Complete = (Origin, u32, Option<RestoreWarning>);
 
 /// One write that advances a restore.
 pub(crate) enum RestoreStep {
+    /// Creates the Secret with the seed, the 32 bytes from which the Job's signing key is derived.
     CreateKey(Box<Secret>),
     /// Lets the Job's key write the old chain into every node.
     Authorize {
@@ -62,6 +80,7 @@ pub(crate) enum RestoreStep {
     },
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
+    /// Suspends a Job whose work has ended, and which only injected sidecars keep active.
     StopSidecars(Box<ObservedJob>),
 }
 
@@ -144,7 +163,8 @@ pub(crate) fn gate_genesis(plan: Plan, result: Result<Complete, RestoreWait>) ->
             assessment.restore_warning = warning;
             for step in &mut steps {
                 let Step::CreateGenesis(genesis) = step else { continue };
-                // The genesis was planned before its nodes were polled.
+                // The genesis was planned before its nodes were polled, so its time may precede the
+                // origin's. The new chain must not start before that.
                 genesis.created_ms = genesis.created_ms.max(origin.time_ms);
                 genesis.origin = Some(origin.clone());
                 genesis.protocol = protocol;
@@ -204,6 +224,7 @@ fn advance(
     let job = restore_name(builder.name);
     let live = snapshot.job.as_ref();
     let now = snapshot.now;
+    // The progress is that of the slowest node. One that does not respond counts as 0.
     let sequences = snapshot
         .responses
         .iter()
@@ -211,6 +232,7 @@ fn advance(
     let sequence = sequences.min().unwrap_or_default();
 
     if let Some(live) = live {
+        // The operator's own Job has this annotation, which says what it restores.
         let Some(restores) = live.annotation(RESTORES) else {
             let message = "it exists but does not belong to this CretoCluster; delete or rename it";
             return Err(RestoreWait::Job { job, failure: message.to_owned().into() });
@@ -279,7 +301,8 @@ fn warning(run: Option<&Run>) -> Option<RestoreWarning> {
         )
     });
 
-    // These are the codes that matter. A result without a list of codes is never harmless.
+    // `codes` keeps the warnings that are not harmless. A result without a list of codes is never
+    // harmless.
     let codes = result["warningCodes"].as_array().map(|codes| {
         let codes = codes.iter().filter_map(serde_json::Value::as_str);
         Vec::from_iter(codes.filter(|code| !HARMLESS_WARNINGS.contains(code)))
@@ -306,6 +329,9 @@ fn warning(run: Option<&Run>) -> Option<RestoreWarning> {
 
 /// Adds to `warning` that the Job has tested no write to the destination, if that is so. Whoever
 /// restores through a manifest sees neither the plugin's warning nor the Job's log.
+///
+/// The Job normally tests that the new cluster can write its own backups. If it cannot make that
+/// test, its variable `UNTESTED` holds the reason.
 fn with_untested_write(warning: Option<RestoreWarning>, job: &Job) -> Option<RestoreWarning> {
     let pod = job.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
     let containers = pod.flat_map(|pod| &pod.containers);
@@ -369,8 +395,9 @@ fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait
     let mut args = Vec::new();
     args.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
     args.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
-    // The end is a flag, because an older image refuses an unknown flag. It would ignore an
-    // environment variable, and lose records.
+    // `end` is where the bucket has to end in a planned move of the ledger. It is passed as a flag,
+    // because an older image refuses an unknown flag. It would ignore an environment variable, and
+    // lose records.
     args.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
 
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
@@ -383,11 +410,13 @@ fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait
     }
 
     let name = recovery.backup.as_deref().ok_or(RestoreWait::NoBackup)?;
+    // A CretoBackup that does not exist gets an empty status, and so is reported as unverified.
     let status = view.recovery_backup.clone().unwrap_or_default();
     let destination = named_destination.or_else(|| status.source(own_destination));
     check_size(cluster, recovery, status.restore_bytes)?;
     match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
         (Some(id), Some(chain_id), chain_hash, Some(_)) => {
+            // `place` names the backup's location, but lacks what is needed to access it.
             let destination = destination.ok_or_else(|| match status.place {
                 Some(location) => RestoreWait::Elsewhere(location),
                 None => RestoreWait::NoDestination,

@@ -3,6 +3,10 @@
 //! The operator replaces outdated pods itself, one per reconcile. A validator (a node that votes)
 //! is replaced only if the disruption [`Budget`] allows it. A learner only copies the chain, so it
 //! needs no budget. An epoch is a period with one set of validators.
+//!
+//! A quorum is the number of validators that a decision needs, and the budget protects it. The
+//! bootstrap is the start of the chain. A chain may be shared by several owners, each of whom runs
+//! some of the validators with an operator of its own.
 
 use super::{
     Assessment,
@@ -57,6 +61,8 @@ pub(super) fn next_replacement(
             budget.bootstrapped && member.ordinal.is_some_and(|ordinal| view.loses_volume(ordinal))
         });
     let ids: Vec<NodeId> = ids.into_iter().map(|member| member.id).collect();
+    // `rollout::next` orders the candidates, and returns the first one that the budget allows. If
+    // it has none, only the pods that would lose their volumes may be left.
     let Some((id, allowance)) = rollout::next(budget, &ids)? else {
         let denial = losing_volume.first().map(|member| Denial::VolumeGoes(member.name.clone()));
         return denial.map_or(Ok(None), Err);
@@ -73,8 +79,11 @@ pub(super) fn next_replacement(
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: match allowance {
-            // The chain pauses in both cases, so the PodDisruptionBudget would refuse an eviction.
+            // The chain tolerates no absent validator (`Pauses`), or a person accepts a pause
+            // (`Accepted`). The PodDisruptionBudget would refuse an eviction in both cases.
             Allowance::Pauses | Allowance::Accepted => Removal::Delete,
+            // The validator casts no vote (`Free`), or a quorum stays without it. A ready pod is
+            // evicted, so that the API server checks the PodDisruptionBudget too.
             Allowance::Free | Allowance::QuorumStays if pod.ready => Removal::Evict,
             Allowance::Free | Allowance::QuorumStays => Removal::Delete,
         },
@@ -85,13 +94,15 @@ pub(super) fn next_replacement(
 
 /// Returns an outdated pod that is no validator, and may therefore be replaced without the budget.
 ///
-/// Only a confirmed epoch shows for certain which nodes are learners. A restarted operator that
-/// reaches too few nodes may know only an early epoch, with fewer validators.
+/// Only a confirmed epoch shows for certain which nodes are learners. An epoch is confirmed if so
+/// many validators report it that one of them is honest. A restarted operator that reaches too few
+/// nodes may know only an early epoch, with fewer validators.
 fn next_learner<'a>(
     view: &'a ClusterView,
     outdated: &[usize],
     budget: &Budget<'_>,
 ) -> Option<(usize, &'a Pod)> {
+    // Before the bootstrap every pod counts as a future validator, and the budget lets it go.
     if !budget.bootstrapped {
         return None;
     }
@@ -121,8 +132,9 @@ fn next_learner<'a>(
 
 /// Returns the step that restarts the next pod whose full volume grows only on a restart.
 ///
-/// A full node already counts as absent, so no quorum has to remain. For example, none would on a
-/// ledger whose four volumes are full. The pods still restart one at a time, so that reads go on.
+/// `resizing` lists the pods that wait for such a restart. A node with a full volume already counts
+/// as absent, so no quorum has to remain. If one had to, a ledger whose four volumes are all full
+/// could never be repaired. The pods still restart one at a time, so that reads go on.
 pub(super) fn next_full(
     view: &ClusterView,
     resizing: &[usize],
@@ -201,6 +213,8 @@ pub(super) fn shared(
         }
     }
 
+    // A domain with a single pod is never reported, even if the chain tolerates no absent
+    // validator, because no other placement would help.
     let crowded =
         domains.into_iter().filter(|(_, pods)| pods.len() > quorum.may_be_absent().max(1));
     crowded.map(|(name, pods)| format!("{} {preposition} {name}", pods.join(", "))).collect()

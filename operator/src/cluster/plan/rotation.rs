@@ -1,8 +1,13 @@
 //! Decides which validator (a node that votes) gets a new signing key next, as `spec.keys.rotation`
 //! asks. Membership planning then submits the change, for one validator at a time.
 //!
-//! The node generates its next key itself, and the chain adopts it by a reconfiguration that both
-//! keys sign. The node loads that key only when it restarts, so a quorum has to remain without it.
+//! The node generates its next key itself, and the chain adopts it by a reconfiguration, a change
+//! of the validators that both keys sign. The node loads that key only when it restarts, so a
+//! quorum (the number of validators that a decision needs) has to remain without it. The disruption
+//! budget decides that.
+//!
+//! A key is due if it is older than `requestedAt`, or if `schedule` has fired since it came into
+//! use. The schedule is a cron expression, or an interval such as `@every 4h`.
 
 use super::window;
 use crate::{cluster::view::ClusterView, schedule};
@@ -29,12 +34,14 @@ fn is_due(rotation: &Rotation, pod: &str, since: &Time, now_ms: u64) -> bool {
     };
 
     let scheduled = rotation.schedule.as_deref().and_then(|text| {
+        // An interval counts from the key's first use, and is at least an hour.
         if let Some(interval) = schedule::interval(text) {
             let interval = i64::try_from(interval.as_millis()).ok()?;
             return Some(milliseconds(since).saturating_add(interval.max(HOUR_MS)));
         }
         // A key satisfies all scheduled times of the hour in which it was created, because a
-        // schedule whose minute was forgotten fires 60 times in that hour.
+        // schedule whose minute was forgotten, such as `* 3 1 * *`, fires 60 times in that hour. So
+        // the search for the next time starts at that hour's last minute.
         let last_minute = milliseconds(since).div_euclid(HOUR_MS) * HOUR_MS + HOUR_MS - MINUTE_MS;
         let start = Timestamp::from_millisecond(last_minute).ok()?;
         Some(schedule::next(text, start)?.as_millisecond())
@@ -66,14 +73,17 @@ pub(super) fn fault(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
     schedule::fault("spec.keys.rotation.schedule", rotation.schedule.as_deref()?)
 }
 
-/// Returns the validators whose keys are to be replaced, with the consensus leader last.
+/// Returns the validators whose keys are to be replaced. The consensus leader comes last, so that
+/// the leadership changes only once.
 pub(super) fn due(view: &ClusterView, budget: &Budget<'_>) -> Vec<NodeId> {
     let mut rotation = view.cluster.spec.keys.rotation.clone();
-    // A requested rotation may be urgent, so only a scheduled one waits for a window.
+    // A requested rotation may be urgent, so only a scheduled one waits for a maintenance window.
     if window::closed(&view.cluster.spec, budget.now_ms).is_some() {
         rotation.schedule = None;
     }
 
+    // The status records since when a key is in use. An entry with another fingerprint is about the
+    // previous key, and would have the new one rotated again.
     let status_of = |member: &Member| -> Option<&MemberStatus> {
         let status =
             view.cluster.status.members.iter().find(|status| status.name == member.name)?;
@@ -113,6 +123,7 @@ pub(super) fn next(
             continue;
         }
         match budget.allows(*id) {
+            // A quorum stays, or the chain's pause is unavoidable or accepted by a person.
             Ok(Allowance::QuorumStays | Allowance::Pauses | Allowance::Accepted) => {
                 return Ok(Some(*id));
             }

@@ -2,11 +2,21 @@
 //! chain of several owners. Membership planning passes every reconfiguration of its pods through
 //! here.
 //!
-//! Each owner runs its own operator and has one admin key. The owner who wants a change signs it
-//! and shares it as an `.order` file in the ceremony ConfigMap, through which the owners exchange
-//! files. The others return their signatures as files, which may take days. Then the first owner
-//! submits it to the chain. A reconfiguration is valid in only one epoch, the period that it ends.
-//! A consent is a further signature, by a key that the change concerns, such as a joining owner's.
+//! Each owner runs its own operator and has one admin key. The admin policy lists these keys, and
+//! how many of them are `required`. A signature names its key by the position in that list. The
+//! owners exchange files through the ceremony ConfigMap:
+//!
+//! 1. The owner who wants a change signs it, and shares it as an `.order` file, the request.
+//! 2. A person at each other owner compares the request's id, and sets `spec.members.sign` to it.
+//!    That owner's operator then writes its signature as a file. This may take days.
+//! 3. Once the first owner has enough signatures, it submits the change to the chain.
+//!
+//! A reconfiguration is valid for at most a week, and in only one epoch, the period that it ends. A
+//! consent is a further signature, by a key that the change concerns, such as a joining owner's.
+//!
+//! `Reconfiguration` is what the planner wants. `Reconfig` is the same in the chain's format, and
+//! `SignedReconfig`, the content of an `.order` file, adds the signatures. `MlDsa87` verifies them.
+//! A validator is a node that votes, and a learner only copies the chain.
 //!
 //! Invariant: the admin key signs what this owner's spec asks for. It signs another owner's
 //! reconfiguration only after a person has written its id into the spec. A joining owner also
@@ -132,11 +142,13 @@ pub(super) fn next_step(
     let names = &view.cluster.names;
     let signed = own_request(view, epoch, now_ms)
         .filter(|own| is_same_change(&reconfiguration, &own.reconfig.change));
+    // There is no valid request for this change yet, so one is written.
     let Some(signed) = signed else {
         let waits = format!("waiting for signatures of {} owners", policy.required);
         return (Some(Step::RequestSignatures(Box::new(reconfiguration))), Some(waits));
     };
 
+    // The chain does not list this owner's key yet, so the owner has to be admitted first.
     if let AdminKey::Present { key, .. } = &view.admin_key
         && !policy.holds(key)
     {
@@ -191,7 +203,8 @@ fn find_consent<'a>(
 /// Returns the consents that a reconfiguration needs, or `None` if one is missing.
 ///
 /// Joining owners consent to their admission, and all validators to a higher protocol version. A
-/// node that gets another key consents later.
+/// node that gets another key is asked for its consent only when the change is submitted, so none
+/// is needed here.
 fn consents(
     view: &ClusterView,
     epoch: &ProvenEpoch,
@@ -221,6 +234,7 @@ pub(super) fn learners(view: &ClusterView, epoch: &ProvenEpoch, now_ms: u64) -> 
             return None;
         }
         let key = reconfig.change.new_key()?;
+        // A request has to be unexpired, and may not last longer than the chain would accept.
         let is_within_validity = (now_ms..=latest).contains(&reconfig.valid_until_ms);
         if view.is_key_used(key) || !is_within_validity {
             return None;
@@ -318,6 +332,7 @@ pub(super) fn handle_signature_request(
             signed.iter().filter_map(|(position, _)| policy.keys.get(usize::from(*position)));
         let signers = signers.map(|key| owners::owner(view, epoch, key));
         let signers: Vec<&str> = signers.map(|name| name.unwrap_or("an unknown owner")).collect();
+        // This warns if a validator gets a key without the signature of its own owner.
         let unsigned = owners::unsigned(epoch, &request.reconfig.change, &signers);
         messages.push(format!(
             "{file} asks for the signature of this owner: {effect}{}; it is signed by {}; compare \
@@ -327,6 +342,7 @@ pub(super) fn handle_signature_request(
         ));
     }
 
+    // The message also lists the parties that want to become owners, and the unreadable files.
     messages.extend(owners::applicants(view, epoch));
     let unreadable = view.ceremony.unreadable.iter();
     messages.extend(unreadable.map(|file| {
@@ -339,6 +355,8 @@ pub(super) fn handle_signature_request(
 /// Describes a change for people. Returns `None` for a change of the parameters, which is not
 /// signed in this way, and for an unknown validator.
 fn effect(view: &ClusterView, epoch: &ProvenEpoch, change: &Change) -> Option<String> {
+    // `next` becomes the validators after the change. It serves only `warning`, which says whether
+    // one owner alone could then stop the chain.
     let mut next = epoch.validators.clone();
     let name = |id: NodeId| epoch.validators.member(id).map(|member| member.name.as_str());
     let description = match change {

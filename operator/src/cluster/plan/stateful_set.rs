@@ -1,12 +1,20 @@
 //! Plans two changes of the nodes' StatefulSet that a plain apply cannot make without restarting a
 //! validator. The repair of owned objects calls this before it applies the StatefulSet.
 //!
-//! Its claim template is immutable, so a new class or new metadata needs a new StatefulSet, which
-//! adopts the pods. Inherited metadata is part of the pod template, because admission may require
-//! it, so a change outdates every pod's revision. So does a change of [`super::zone_spread`]. Pods
-//! that are otherwise up to date are stamped first: they get the annotation [`BASE_TEMPLATE`],
-//! which marks them as up to date whatever their revision. It holds the hash of the base (or bare)
-//! template, the one without inherited metadata or a required spread.
+//! A validator is a node that votes, so the chain lacks its vote while it restarts. The changes
+//! are:
+//!
+//! 1. The claim template is immutable, so a new storage class or new metadata needs a new
+//!    StatefulSet, which adopts the pods.
+//! 2. `spec.inheritedMetadata`, the user's labels and annotations for all objects, is part of the
+//!    pod template, because admission may require it. So a change outdates every pod's revision,
+//!    and the operator would replace the pods. So does a change of [`super::zone_spread`].
+//!
+//! For the second, pods that are otherwise up to date are stamped first: they get the annotation
+//! [`BASE_TEMPLATE`], which marks them as up to date whatever their revision. It holds the hash of
+//! the base (or bare) template, the one without inherited metadata or a required spread. A later
+//! plan applies the StatefulSet, once no pod lacks its stamp. When the base template changes, the
+//! stamps no longer match, and the pods are replaced as usual.
 
 use super::{components::metadata::inherited, step::Step, volumes};
 use crate::{
@@ -56,14 +64,16 @@ pub(in crate::cluster) fn desired_object(
         set["metadata"]["annotations"][BASE_TEMPLATE] = json!(base);
     }
 
-    // While a validator leaves, only the live StatefulSet records that its pod has to stay. So the
-    // claim template is kept for now, because a change would recreate the StatefulSet.
+    // `pod_count` exceeds `replicas` while a validator leaves. Only the live StatefulSet then
+    // records that its pod has to stay. So the claim template is kept for now, because a change
+    // would recreate the StatefulSet.
     if let Some(live) = live(view)
         && params.pod_count > view.cluster.replicas
         && claim_settings(live) != claim_settings(&set)
     {
         set["spec"]["volumeClaimTemplates"] = live["spec"]["volumeClaimTemplates"].clone();
     }
+    // `seal` annotates the object with the hash of its content, which `desired_hash` reads.
     seal(Kind::StatefulSet, set)
 }
 
@@ -76,7 +86,8 @@ pub(in crate::cluster) fn instead_of_apply(
     desired: &DesiredObject,
 ) -> Option<Vec<Step>> {
     let (live, set) = live(view).zip(view.stateful_set())?;
-    // If the desired hash is unchanged, a difference comes from a webhook or a manual edit.
+    // If the desired hash is unchanged, a difference comes from a webhook or a manual edit, and
+    // needs neither stamps nor a new StatefulSet.
     if desired.key.kind != Kind::StatefulSet || desired_hash(live) == desired_hash(&desired.object)
     {
         return None;
@@ -128,8 +139,9 @@ fn stamps(view: &ClusterView, base: &str, revision: &str) -> Vec<Step> {
     let unstamped = current.filter(|pod| pod.stamp != Some(pod.stamp_for(base)));
     unstamped
         .map(|pod| {
-            // A policy may require the new labels for every update. The record of the inherited
-            // keys stays, so that the old ones are removed later.
+            // An admission policy may require the new labels for every update, so the patch has
+            // them too. It leaves the pod's record of its inherited keys alone, so that the old
+            // ones are removed later.
             let mut metadata = json!(inherited(&view.cluster, Kind::Pod, &pod.name));
             metadata["annotations"][BASE_TEMPLATE] = json!(pod.stamp_for(base));
             Step::StampPod { pod: pod.name.clone(), patch: json!({ "metadata": metadata }) }

@@ -5,6 +5,8 @@
 //! The genesis is a chain's first document, signed with the admin key. A validator votes, whereas a
 //! learner only copies the chain. An epoch is a period with one set of validators and admins, and a
 //! reconfiguration ends it. Several owners, each with an operator of its own, may share a chain.
+//!
+//! The gateway is the proxy through which clients reach the nodes. A sequence is a record's number.
 
 use crate::{
     nodes::Contact,
@@ -19,7 +21,8 @@ use std::{collections::BTreeSet, sync::Arc};
 /// One write to the API server, or one request to the nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Create the Secret with a new admin key. It is never applied, so an existing key is kept.
+    /// Create the Secret with a new admin key. This is a create and not an apply, so an existing
+    /// key is kept.
     CreateAdminKey,
     /// Create the Secret with the key by which the operator authenticates to the nodes.
     CreateControlKey,
@@ -39,7 +42,8 @@ pub enum Step {
         /// The UID of the old one.
         uid: String,
     },
-    /// Mark a pod as up to date, before a change of inherited metadata outdates its revision.
+    /// Annotate a pod as up to date. A change of `spec.inheritedMetadata` or of the zone spread
+    /// gives the StatefulSet a new revision, and the annotation keeps that from restarting the pod.
     StampPod {
         /// The name of the pod.
         pod: String,
@@ -65,8 +69,8 @@ pub enum Step {
         /// The time of the retry, in Unix milliseconds.
         now_ms: u64,
     },
-    /// Sign this genesis and create its ConfigMap. It is never applied, so an existing one is
-    /// adopted.
+    /// Sign this genesis and create its ConfigMap. This is a create and not an apply, so an
+    /// existing genesis is adopted.
     CreateGenesis(Box<Genesis>),
     /// Publish this owner's offer: its admin key and validators for the genesis of a shared chain.
     WriteOffer(Box<Offer>),
@@ -97,7 +101,8 @@ pub enum Step {
         /// The learners' keys.
         learners: Vec<PublicKey>,
     },
-    /// Let a node give up its records for a snapshot.
+    /// Let a node that cannot catch up discard its records, and continue from a snapshot of its
+    /// peers' state.
     Rejoin {
         /// The node.
         to: Contact,
@@ -108,7 +113,8 @@ pub enum Step {
     AdmitGateway {
         /// The node.
         to: Contact,
-        /// The gateway's key, if it alone is served.
+        /// The fingerprint of the gateway's key if only the gateway is served, or `None` for all
+        /// clients.
         key: Option<Hash>,
     },
     /// Submit a reconfiguration, and wait until the next epoch begins. It is valid in only one
@@ -122,7 +128,8 @@ pub enum Step {
     NoteValidators(BTreeSet<usize>),
     /// Record on the genesis ConfigMap which image all nodes run.
     NoteImage(String),
-    /// Record the safeguards on the genesis ConfigMap, as this JSON.
+    /// Record the safeguards on the genesis ConfigMap, as this JSON. They are the protections in
+    /// force, such as the encryption of backups, and this record can outlive the CretoCluster.
     NoteSafeguards(String),
     /// Mark the volume of a validator that left as retired, or unmark that of one that joined.
     MarkVolume {
@@ -156,6 +163,8 @@ pub enum Step {
 }
 
 /// What a reconfiguration changes, and which node has to consent.
+///
+/// A consent is a signature, besides those of the admins, by a key that the change concerns.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReconfigurationKind {
     /// The node's key becomes a validator's.
@@ -173,6 +182,9 @@ pub enum ReconfigurationKind {
 }
 
 /// A change of the validators or the admins, to be signed and submitted to the chain.
+///
+/// This is the planner's intent. The apply stage turns it into a `Reconfig`, the chain's own
+/// format, which is a `SignedReconfig` once it has its signatures.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reconfiguration {
     /// The epoch that it ends.
@@ -237,7 +249,10 @@ impl Step {
         }
     }
 
-    /// Returns true if the reconcile must do nothing more after this step.
+    /// Returns true if this step gives the reconcile no reason to go on.
+    ///
+    /// A reconcile runs in rounds, each of which observes, plans and applies. Another round follows
+    /// only if the plan has some other step, and never after a reconfiguration.
     #[must_use]
     pub const fn ends_reconcile(&self) -> bool {
         matches!(

@@ -4,6 +4,9 @@
 //! A validator is a node that votes, and a retired volume is that of a validator that left. The
 //! genesis (the chain's first document) and the admin key (which signs changes of the chain) are
 //! retained together with the volumes.
+//!
+//! The bootstrap is the start of the chain, at which the genesis is created. `view.volumes` holds
+//! the claims and `view.storage` the nodes' own reports of their disks, both by pod ordinal.
 
 use super::step::{Part, Step};
 use crate::{
@@ -22,7 +25,8 @@ pub(crate) const WARNING_DAYS: u64 = 14;
 const EXPANSION_DAYS: u64 = 2 * WARNING_DAYS;
 /// A volume with less free space than this is short of space, however slowly it fills.
 const MIN_FREE_PERCENT: u64 = 15;
-/// The default of the nodes' `storage.reserve_mb`, in bytes.
+/// The default of the nodes' `storage.reserve_mb`, in bytes. A node keeps that much unused, and
+/// does not report it as available.
 const RESERVE: u64 = 256 << 20;
 /// A driver that grows a mounted file system also reports FileSystemResizePending, until the
 /// kubelet's next sync. So a pod restarts only once the condition has lasted this long.
@@ -39,6 +43,9 @@ fn bytes(size: &str) -> u64 {
 ///
 /// Under `autoExpand`, the largest claim records how far they have grown. They grow again once `w`
 /// nodes, which include an honest one, report that they are short of space.
+///
+/// An expansion adds `EXPANSION_DAYS` of growth, but at least half of the size. The result is at
+/// most `autoExpand.maxSize`, and never less than `spec.storage.size`.
 pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     let storage = &view.cluster.spec.storage;
     let Some(auto_expand) = &storage.auto_expand else { return storage.size.clone() };
@@ -51,11 +58,13 @@ pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     let short = view.storage.iter().filter(|(ordinal, report)| {
         let has_grown =
             view.volumes.get(ordinal).is_some_and(|volume| bytes(size_of(volume)) >= size);
-        // A report from before the last expansion must not cause another one. It accounts for at
-        // most two thirds of the size, because an expansion adds at least half.
+        // A report from before the last expansion must not cause another one. Its total is at most
+        // two thirds of the present size, because an expansion adds at least half. A total above
+        // three quarters therefore shows that the file system has grown.
         let total =
             report.used_bytes.saturating_add(report.available_bytes).saturating_add(RESERVE);
         let is_report_current = total > size / 4 * 3;
+        // `search_paused` says that the node's search index lacks records for want of space.
         let is_short = report.days_until_full.is_some_and(|days| days <= WARNING_DAYS)
             || report.available_bytes < size / 100 * MIN_FREE_PERCENT
             || report.search_paused;
@@ -63,7 +72,8 @@ pub(in crate::cluster) fn desired_size(view: &ClusterView) -> String {
     });
 
     let growths = short.map(|(_, report)| {
-        // If the node predicts no day on which it is full, retention ends its growth: it counts 0.
+        // A node that predicts no day on which it is full deletes old records as new ones come, so
+        // its growth counts as 0.
         report.days_until_full.and(report.growth_bytes_per_day).unwrap_or_default()
     });
     // `believed` returns the highest growth that `w` nodes reach, or `None` if fewer are short of
@@ -87,8 +97,9 @@ fn has_another_class(view: &ClusterView, volume: &Volume) -> bool {
 
 /// Returns the claims that follow the desired size.
 ///
-/// An earlier class may not allow expansion, and a failed expansion would block the migration to
-/// the new class. `autoExpand` implies a class that allows it.
+/// A claim of another class than the spec names is left out. That earlier class may not allow
+/// expansion, and a failed expansion would block the migration to the new class. `autoExpand`
+/// implies a class that allows it, so all claims follow then.
 fn resizable(view: &ClusterView) -> impl Iterator<Item = (&usize, &Volume)> {
     let expands = view.cluster.spec.storage.auto_expand.is_some();
     view.volumes.iter().filter(move |(_, volume)| expands || !has_another_class(view, volume))
@@ -131,7 +142,8 @@ fn failing_class(view: &ClusterView, claim: &Volume) -> Option<FailingClass> {
     match &view.cluster.spec.storage.storage_class_name {
         Some(_) if has_another_class(view, claim) => Some(FailingClass::Outdated),
         Some(_) => is_missing.then_some(FailingClass::Missing),
-        // A class that does not exist is not the default one.
+        // The spec asks for the default class. A class that does not exist cannot be the default,
+        // so the claim has an earlier one.
         None => is_missing.then_some(FailingClass::Outdated),
     }
 }
@@ -256,6 +268,8 @@ pub(super) fn awaiting_restart(view: &ClusterView, now_ms: u64) -> Vec<usize> {
 /// not created.
 pub(super) fn foreign(view: &ClusterView) -> Option<String> {
     let names: Vec<&str> = view.foreign_claims().into_values().collect();
+    // The label that gives a claim to the chain holds the UID of the CretoCluster for which the
+    // genesis was created, which may be an earlier one than this.
     let (uid, alternative) = match &view.genesis {
         GenesisConfigMap::Present { created_for, .. } => (created_for, "set spec.replicas back"),
         _ => (&view.cluster.uid, "choose another metadata.name"),
@@ -280,6 +294,8 @@ pub(super) fn retention(view: &ClusterView, identity: &ChainIdentity) -> Vec<Ste
     let is_deleted = identity.genesis.is_none()
         || view.cluster.spec.storage.retention_policy == RetentionPolicy::Delete;
 
+    // `owned` says that an object has the owner reference now, so it needs a step if that differs
+    // from `is_deleted`.
     let mut parts = Vec::new();
     if !view.cluster.brings_admin_key()
         && matches!(view.admin_key, AdminKey::Present { owned, .. } if owned != is_deleted)

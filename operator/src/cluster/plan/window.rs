@@ -17,7 +17,8 @@ pub(super) fn closed(spec: &CretoClusterSpec, now_ms: u64) -> Option<String> {
     }
 
     let now = Timestamp::from_millisecond(i64::try_from(now_ms).ok()?).ok()?;
-    // The start of the window that is open, or else of the next one.
+    // A window that is open started less than its duration ago. So the first scheduled time after
+    // `now - duration` is the start of the open window, or else of the next one.
     let start = |window: &MaintenanceWindow| {
         let duration = SignedDuration::from_mins(window.duration_minutes.into());
         schedule::next(&window.schedule, now.checked_sub(duration).ok()?)
@@ -31,6 +32,7 @@ pub(super) fn closed(spec: &CretoClusterSpec, now_ms: u64) -> Option<String> {
 
 /// Returns the outdated pods that may be replaced outside of a window, because that is a repair.
 pub(super) fn unhealthy(view: &ClusterView, outdated: &[usize]) -> Vec<usize> {
+    // A pod is healthy if it is ready, and its node responds as a validator (one that votes).
     let is_healthy = |ordinal: &usize| {
         view.pods.get(ordinal).is_some_and(|pod| pod.ready)
             && matches!(view.reports.get(ordinal), Some(Report::Status(_)))
@@ -40,6 +42,8 @@ pub(super) fn unhealthy(view: &ClusterView, outdated: &[usize]) -> Vec<usize> {
 
 /// Returns the image that a working gateway keeps outside of a window, if the operator's default
 /// has changed. Otherwise one operator upgrade would replace the gateways of all clusters at once.
+///
+/// An image that the spec names is never held back. Only the default comes with the operator.
 pub(super) fn kept_gateway_image<'a>(
     view: &'a ClusterView,
     settings: &Settings,

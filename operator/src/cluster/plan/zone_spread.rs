@@ -28,6 +28,8 @@ pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
         None => !is_required_now,
     };
 
+    // `is_sized_for_zones` says that the ledger is meant to survive the loss of a zone, by its size
+    // or by request, and that the spec has no spread constraints of its own.
     view.is_sized_for_zones()
         && (view.has_several_zones || min_zones(view).is_some())
         && !(0..view.pod_count()).filter(|ordinal| has_volume(view, *ordinal)).any(is_stranded)
@@ -38,6 +40,7 @@ pub(in crate::cluster) fn is_required(view: &ClusterView) -> bool {
 /// A volume then binds its pod to its zone. The minimum ends, because it would keep pods from
 /// restarting while a zone is down.
 pub(in crate::cluster) fn min_zones(view: &ClusterView) -> Option<i32> {
+    // `lacks_zones` says that no Node has a zone, so that no minimum could be met.
     let lacks_volume = (0..view.pod_count()).any(|ordinal| !has_volume(view, ordinal));
     view.cluster.spec.zones.filter(|zones| *zones >= 2 && lacks_volume && !view.lacks_zones)
 }

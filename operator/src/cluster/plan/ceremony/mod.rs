@@ -1,10 +1,17 @@
 //! Plans the bootstrap of a chain that several owners share, each with its own operator. The owners
 //! exchange files through the ceremony ConfigMap.
 //!
-//! Each operator writes an offer, which has its owner's admin key and validators (the nodes that
-//! vote). All offers together determine the genesis, the chain's first document. Once enough admin
-//! keys have signed it, each operator hands it to its own nodes. An owner who joins a running chain
-//! finds its genesis among the files instead.
+//! Each operator takes these steps, and people carry the files between the owners' ConfigMaps:
+//!
+//! 1. It writes an offer, which has its owner's admin key and validators (the nodes that vote).
+//! 2. All offers together determine the genesis, the chain's first document. Its hash is the chain
+//!    id, which the operator reports for a person to compare with the other owners.
+//! 3. Once `spec.members.sign` has that id, the operator signs the genesis with the admin key, and
+//!    writes the signature as a file.
+//! 4. Once enough admin keys have signed, it stores the genesis, and hands it to its own nodes.
+//!
+//! An owner who joins a running chain finds its genesis among the files instead. An owner's name is
+//! that of its CretoCluster. `MlDsa87` verifies the signatures.
 //!
 //! Invariant: the admin key signs a genesis, or nodes join a running chain, only after a person has
 //! written the chain id into the spec.
@@ -63,6 +70,7 @@ pub(super) fn next(
     if let Some(joining) = join_running_chain(view) {
         return joining;
     }
+    // The only offer is this owner's own.
     if ceremony.offers.len() == 1 {
         let message = format!(
             "waiting for the offers of the other owners: send them {} of ConfigMap {config_map}, \
@@ -126,6 +134,7 @@ fn owners(view: &ClusterView) -> Vec<&str> {
 /// otherwise an empty string.
 pub(super) fn warning(view: &ClusterView, chain: Hash, validators: &Validators) -> String {
     let roster = Roster::of_epoch(chain, validators, |name| view.cluster.names.ordinal(name));
+    // `dominant` only counts each owner's validators, so it needs no observations of the nodes.
     let dominant = participation::evaluate(&roster, &BTreeMap::new()).dominant();
     if dominant.is_empty() {
         return String::new();
@@ -164,6 +173,8 @@ fn sign_or_keep(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Opt
 
     let required = usize::from(genesis.admins.required);
     if signatures.len() < required {
+        // The genesis lists the admin keys in the alphabetical order of their owners, so an owner's
+        // index here is the position of its key.
         let owners = owners(view).into_iter().enumerate();
         let missing = owners.filter(|(position, _)| !is_signed(*position));
         let missing: Vec<String> =
@@ -183,8 +194,9 @@ fn sign_or_keep(view: &ClusterView, admin: &PublicKey, genesis: Genesis) -> (Opt
     (Some(Step::KeepGenesis(signed)), "enough owners have signed, and the chain starts".to_string())
 }
 
-/// Rewrites this owner's offer if it is missing. Its ConfigMap is deleted with the CretoCluster,
-/// and a new CretoCluster of the same name needs the offer to exchange reconfigurations.
+/// Rewrites this owner's offer if it is missing although the chain runs. Its ConfigMap is deleted
+/// with the CretoCluster, and a new CretoCluster of the same name needs the offer to exchange later
+/// changes of the chain with the other owners.
 pub(super) fn again(view: &ClusterView, genesis: &Genesis) -> Option<Step> {
     let AdminKey::Present { key, .. } = &view.admin_key else { return None };
     let names = &view.cluster.names;
@@ -196,8 +208,9 @@ pub(super) fn again(view: &ClusterView, genesis: &Genesis) -> Option<Step> {
     let ours = genesis.members.iter().filter(|member| names.ordinal(&member.name).is_some());
     let mut members: Vec<GenesisMember> = ours.cloned().collect();
     if members.is_empty() {
-        // This owner joined later. No genesis is built from the offer, which only says who owns the
-        // admin key.
+        // This owner joined later, so the genesis has none of its validators. An offer takes its
+        // owner's name from a member, so a placeholder with a proof of zeros is added. No genesis
+        // is built from this offer, which only says who owns the admin key.
         let proof = Signature::from_slice(&[0; Signature::SIZE])?;
         members.push(GenesisMember { name: names.pod(0), key: key.clone(), proof });
     }

@@ -2,6 +2,12 @@
 //! `creto.admin`: retention, holds, destination, intake rules and restores. It is one of a
 //! reconcile's components, and is off if `spec.api.accessRecord` is.
 //!
+//! The ledger stores events in named topics, and `spec.api.accessRecord` makes it log who reads
+//! them. Retention is how long records and backups are kept. A hold is an annotation that protects
+//! a CretoBackup from deletion. The destination is the bucket for backups, and the intake rules
+//! turn the requests of log collectors into events. Anchoring publishes the chain's hashes to
+//! outside witnesses.
+//!
 //! Only the operator's in-memory state knows what it has recorded, so each start records all
 //! settings again. A change that could not be stored stays due, and is retried at the next check.
 
@@ -19,7 +25,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 const ACCESS_RECORD: &str = "setAccessRecord";
-/// A larger value is replaced by its hash, so that an event with two values fits into a payload.
+/// A larger value is replaced by its hash, so that an event with the previous and the new value
+/// fits into one write to the ledger.
 const MAX_VALUE: usize = 24 << 10;
 
 pub(crate) fn is_enabled(cluster: &Cluster) -> bool {
@@ -62,7 +69,10 @@ fn settings(cluster: &Cluster, backups: &[CretoBackup]) -> Settings {
     always.into_iter().chain(restore).map(|(action, value)| (action, bounded(value))).collect()
 }
 
-/// Returns one event for each setting that differs. Turning the record off is its last event.
+/// Returns one event for each setting that differs between `recorded` and `current`.
+///
+/// If the access record is off but `recorded` is not empty, it has just been turned off. That
+/// change is still recorded, and is the last one.
 fn events(
     cluster: &Cluster,
     recorded: &Settings,
@@ -95,8 +105,11 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let Planner { cluster, snapshot, .. } = *planner;
     let current = settings(cluster, snapshot.backups()?);
     let events = events(cluster, &snapshot.due.recorded, &current, snapshot.now);
+    // Only a chain that has started and whose pods run can store the events.
     if !events.is_empty() && cluster.status.bootstrapped && !cluster.spec.hibernate {
         planner.write(Component::AdminRecord, Write::LogAdminEvents(events));
+        // This becomes `due.recorded` if the write succeeds. Once the access record is off it is
+        // emptied, so that `events` returns nothing from then on.
         planner.plan.assessment.recorded =
             Some(if is_enabled(cluster) { current } else { Settings::new() });
     }

@@ -1,6 +1,13 @@
 //! Plans two Deployments of the components stage, with their keys: the archiver, which streams the
 //! chain's records from the nodes to the bucket, and the history reader, which serves old records
 //! from that bucket.
+//!
+//! Each has a Secret with a seed, the 32 random bytes from which its signing key is derived. The
+//! nodes serve their records to the archiver only after they were told the fingerprint of its key.
+//!
+//! The bucket is also called the destination. Expiry is the archiver's deletion of records above a
+//! maximum age. The chain id is absent until the chain has started, and neither Deployment is
+//! created before that.
 
 use super::{Component, Planner, Write, expiry, secrets::SecretWrite};
 use crate::{
@@ -37,6 +44,8 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
     planner.plan.assessment.archiver_inputs = Some(inputs.to_string());
     planner.write(Component::ArchiverKey, Write::AuthorizeArchiver(Some(fingerprint)));
 
+    // This is `Ok` with the variables that turn expiry on, which are none if the spec sets no age,
+    // or `Err` with the reason why expiry is withheld.
     let expiry = match expiry::max_age_days(cluster) {
         Some(days) => expiry::setting(cluster, days, snapshot.backups()?),
         None => Ok(Vec::new()),
@@ -50,11 +59,14 @@ pub(super) fn plan_archiver(planner: &mut Planner<'_>) -> Result<()> {
         Err(reason) => (vec![expiry::pause()], still_enabled().or(Some(reason))),
     };
     planner.plan.assessment.expiry_note = note;
+    // This names the backups that an annotation protects from deletion.
     variables.extend(expiry::holds(snapshot.backups()?));
 
     let mut spec = spec.clone();
     let known_destinations = &snapshot.due.destinations;
-    // Anchoring signs chain hashes into a log for outside witnesses. Another destination may have a
+    // After the destination has changed, the archiver copies the history of the earlier ones, one
+    // `source` at a time. Anchoring signs chain hashes into a log for outside witnesses. It stays
+    // off while a further earlier destination follows the source, because that one may have a
     // longer log, which signing now would fork.
     if destinations::has_later_source(known_destinations, backup) {
         spec.anchoring = None;
@@ -95,6 +107,8 @@ fn remove(
 /// Returns the key seed in the Secret `name`, which is created on first use.
 ///
 /// A deleted Secret gets the same seed again, because kubelets and running pods keep the old one.
+///
+/// Its content comes from `NAME-copy`, a second Secret that is kept for this purpose.
 fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Result<[u8; 32]> {
     let Planner { cluster, snapshot, secrets, .. } = planner;
     let known = secrets.get_or_copy(name)?;
@@ -102,11 +116,15 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
         known.is_some() || !cluster.spec.paused,
         "spec.paused is true, so there is no Secret {name}"
     );
+    // Without a Secret or a copy, the seed is new. `builder.seed` returns `None` for a Secret that
+    // is not of this cluster.
     let seed = known.map_or(Some(snapshot.random(name).0), |known| builder.seed(known));
     let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
 
     if secrets.get(name)?.is_none() {
-        // A kubelet never refreshes an immutable Secret, even one that was recreated.
+        // A kubelet never refreshes an immutable Secret, even one that was recreated. `write`
+        // returns an error on purpose, so that the seed is used only in a later plan, once it is
+        // stored.
         secrets.write(
             name,
             SecretWrite::Put(Secret { immutable: None, ..builder.key(name, &seed) }),
@@ -118,6 +136,9 @@ fn seed(planner: &mut Planner<'_>, builder: &JobBuilder<'_>, name: &str) -> Resu
 
 /// Returns the value of [`deployments::INPUTS`]: a digest of the Secrets and the CA that a pod
 /// reads. The `salt` keeps it from confirming a guessed password.
+///
+/// Pods read these only at startup. The digest is an annotation in the pod template, so a change
+/// restarts them.
 fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Result<Hash> {
     let Planner { cluster, snapshot, plan, .. } = planner;
     // No pod may encrypt with a key that the key ring, which keeps all backup keys, lacks.
@@ -129,6 +150,8 @@ fn inputs(planner: &Planner<'_>, builder: &JobBuilder<'_>, salt: &[u8]) -> Resul
     for source in deployments::secret_inputs(cluster, builder.destination) {
         values.push(text(snapshot.secret(&source.name)?, &source.key));
     }
+    // The client list says whose tokens the ledger's API admits, and the archiver copies it to the
+    // bucket.
     values.push(text(snapshot.secret(&list_secret(&cluster.names.cluster))?, LIST_KEY));
     if let Some(name) = builder.destination.store().ca_config_map {
         let ca = snapshot.object(&Key { kind: Kind::ConfigMap, name: name.into() })?;

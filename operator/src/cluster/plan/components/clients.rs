@@ -1,8 +1,23 @@
 //! Issues, rotates and revokes the tokens of `spec.api.clients`, as one of a reconcile's
 //! components.
 //!
-//! Tokens are derived from a secret seed. The client list records what was issued, and is backed
-//! up. The tokens file holds the hashes that the gateways (the proxies for clients) load.
+//! Tokens are derived from the seed, a random secret of the cluster, and from a random nonce of
+//! each client. The client list records what was issued, and is backed up. The tokens file holds
+//! the hashes that the gateways (the proxies for clients) load. List and file share one Secret, and
+//! each client has a Secret with its own token. A rotation takes these stages:
+//!
+//! 1. The client's `tokenGeneration` changes, so it gets a new nonce and with it a new token.
+//! 2. The tokens file gets the new hash, and keeps the old one as `retiring`.
+//! 3. Once all gateways have loaded that file, the token is published: written to the client's
+//!    Secret.
+//! 4. After the overlap, the time for which both tokens work, the old hash is dropped.
+//!
+//! A grant is a role or a topic (a named stream of events) that a client may use. Some grants need
+//! a protective rule in the gateway, such as the logging of reads, which arrives only with a new
+//! pod.
+//!
+//! `Secrets::put` plans a write and returns an error until the Secret has the data. The plan is
+//! made again after the write.
 //!
 //! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
 //! published once all gateways have loaded it, and the old one expires an overlap after that. An
@@ -32,11 +47,13 @@ use serde_json::json;
 /// The default of `overlapSeconds`.
 const OVERLAP_SECONDS: i32 = 3600;
 
-/// The files that every gateway has to load.
+/// The tokens files that every gateway has to load: the generated one, and the user's own in
+/// `spec.api.tokens`.
 #[derive(Default)]
 pub(crate) struct TokenFiles {
     /// The origins of the files, for messages.
     pub(crate) sources: String,
+    /// The hash of each file. A gateway reports the hashes of those that it has loaded.
     pub(crate) hashes: Vec<String>,
     /// Says which clients wait for a rule that a gateway lacks.
     pub(crate) waiting: Option<String>,
@@ -50,6 +67,7 @@ pub(crate) fn advance(
     now: i64,
     nonce: String,
 ) -> Issued {
+    // The same generation keeps its nonce, and so its token.
     let kept = before.filter(|before| before.spec.token_generation == spec.token_generation);
     let nonce = kept.map_or(nonce, |kept| kept.nonce.clone());
     let mut next = Issued {
@@ -64,6 +82,7 @@ pub(crate) fn advance(
     let Some(before) = before else { return next };
 
     let overlap = i64::from(spec.overlap_seconds.unwrap_or(OVERLAP_SECONDS));
+    // `next` has no retiring tokens, so all earlier ones are revoked at once.
     if overlap == 0 {
         return next;
     }
@@ -75,6 +94,7 @@ pub(crate) fn advance(
         next.retiring = before.retiring.clone();
         next.published_at = before.published_at;
     }
+    // The token has changed, so the previous one starts to retire, and the overlap starts again.
     if before.sha256 != next.sha256 {
         next.retiring.retain(|hash| *hash != next.sha256);
         next.retiring.push(before.sha256.clone());
@@ -123,6 +143,7 @@ fn seed(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
     let stored = secrets.get_or_copy(&name)?;
     let seed = if stored.is_some() { text(stored, SEED_KEY) } else { secrets.random(&name) };
     ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it, and it is created again");
+    // A client list without a seed shows that there was a seed before, and that it is lost.
     if stored.is_none() && secrets.get(&list_secret(&cluster.names.cluster))?.is_some() {
         secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
     }
@@ -152,6 +173,8 @@ fn stored_list(secrets: &mut Secrets<'_>, cluster: &Cluster) -> Result<ClientLis
             list.clients.push(Issued {
                 spec: spec.clone(),
                 narrowed: None,
+                // The old nonce is lost. With this new one `advance` derives another token, and
+                // lets the one with the hash below retire.
                 nonce: secrets.random(&name),
                 sha256: hex::encode(digest(&SHA256, token.as_bytes())),
                 retiring: Vec::new(),
@@ -208,6 +231,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let name = list_secret(&cluster.names.cluster);
     let declared = api.and_then(|api| api.clients.as_ref());
     let seed = seed(secrets, cluster)?;
+    // `live` is the list's Secret as it is stored. `before` is the list in it, or a substitute if
+    // the Secret is lost.
     let live = secrets.get_owned(&name)?;
     let before = stored_list(secrets, cluster)?;
 
@@ -236,6 +261,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let mut sources = Vec::new();
     let mut hashes = Vec::new();
     let mut result = Ok(());
+    // `spec.api.tokens` names a tokens file that the user maintains. The list carries a copy of it
+    // into the backups.
     if let Some(tokens) = api.and_then(|api| api.tokens.as_ref()) {
         let secret = &tokens.secret_name;
         let key = &tokens.key;
@@ -250,14 +277,16 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
 
+    // The list also carries the encrypted spec and the objects that it names, for a restore.
     if cluster.spec.backup.is_some() {
         let collected = stored_settings::collect(cluster, snapshot, &before, &seed)?;
         list.settings = Some(collected.encrypted);
         result = result.and(collected.problem.map_or(Ok(()), Err));
     }
 
-    // A gateway that cannot load `expires_at` never starts, so it could not report that it lacks
-    // support. While no gateway reports, a stored file without that field is therefore kept.
+    // A gateway of an older release that cannot load `expires_at` never starts, so it could not
+    // report that it lacks support. While no gateway reports, a stored file without that field is
+    // therefore kept.
     let unexpired = without_expiry(&list.clients, now);
     let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
     let loadable = if gateways.lacks_expiry() || is_unchanged { &unexpired } else { &list.clients };
@@ -266,8 +295,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
-            // A client that is narrowed to no topic gets no Secret yet. Most log shippers drop a
-            // batch that gets 403, so they had better wait for their token.
+            // A client that is narrowed to no topic gets no Secret yet. Most log shippers (agents
+            // that forward logs) drop a batch that gets 403, so they had better wait for their
+            // token.
             let usable = list
                 .clients
                 .iter_mut()
@@ -286,6 +316,7 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         }
     }
 
+    // The revision is the time of the last change, and grows even if the clock does not.
     if list.encode(&seed) != text(live, LIST_KEY) {
         list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
     }

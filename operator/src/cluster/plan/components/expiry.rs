@@ -1,8 +1,13 @@
 //! Decides whether the archiver, which streams records to the bucket, may delete those older than
 //! `spec.backup.records.maxAgeDays`. The result becomes environment variables of its Deployment.
 //!
-//! Expiry is withheld while a CretoBackup is held (annotated against deletion), while the backup
-//! key is not saved in a recovery file, and while the nodes' image or protocol does not support it.
+//! This deletion is called expiry. It is withheld in these cases:
+//!
+//! - A CretoBackup is held, which means annotated against deletion.
+//! - The generated backup key is not saved in a recovery file, the export that a person keeps
+//!   outside of the cluster.
+//! - The nodes run an unsupported image or are changing it, or the chain runs a version of the
+//!   consensus protocol below 2.
 
 use crate::{
     cluster::backups::is_held,
@@ -14,11 +19,15 @@ use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt;
 
 const VARIABLE: &str = "CRETO_RECORDS_MAX_AGE_DAYS";
+/// A new or shorter age takes effect only once a person has confirmed the date before which it
+/// gives records up. This variable holds that date.
 const CONFIRMATION: &str = "CRETO_RECORDS_CONFIRM_EXPIRY_BEFORE";
 const PAUSE: &str = "CRETO_RECORDS_PAUSE_EXPIRY";
+/// Also expires the records of the ancestors: the chains that this one continues after a restore.
 const ANCESTORS: &str = "CRETO_RECORDS_EXPIRE_ANCESTORS";
 
-/// Returns a warning if `pod` still has the setting after it was withheld.
+/// Returns a warning if the archiver's `pod` has a maximum age. The caller asks only while expiry
+/// is off or withheld, so such a pod is from an earlier template.
 pub(crate) fn still_enabled(pod: &Pod) -> Option<String> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     containers
@@ -31,8 +40,10 @@ pub(crate) fn max_age_days(cluster: &Cluster) -> Option<i32> {
     cluster.spec.backup.as_ref()?.records.as_ref()?.max_age_days
 }
 
-/// Returns the archiver's expiry variables, or the reason why they are withheld. The archiver
-/// itself sees only the holds in the bucket.
+/// Returns the archiver's expiry variables, or the reason why they are withheld.
+///
+/// Holds are checked here, because the archiver cannot read CretoBackups. It sees only the holds
+/// that are noted in the bucket.
 pub(crate) fn setting(
     cluster: &Cluster,
     days: i32,
@@ -58,12 +69,15 @@ pub(crate) fn setting(
     Ok(variables)
 }
 
-/// Tells the archiver that its age is only withheld, so that it needs no confirmation afterwards.
+/// Returns the variable that tells the archiver that its maximum age is only withheld, and not
+/// removed. The age then does not count as new when it returns, and needs no second confirmation.
 pub(crate) fn pause() -> EnvVar {
     variable(PAUSE, "true")
 }
 
-/// Names the held backups to the archiver, which notes them in the bucket for manual commands.
+/// Returns the variable with the ids of the held backups. The archiver notes them in the bucket,
+/// where commands that a person runs see them. The ids are sorted, so that their order restarts no
+/// pod.
 pub(crate) fn holds(backups: &[CretoBackup]) -> Option<EnvVar> {
     let held = backups.iter().filter(|backup| is_held(backup));
     let mut ids = Vec::from_iter(held.filter_map(|backup| backup.status.as_ref()?.id.as_deref()));

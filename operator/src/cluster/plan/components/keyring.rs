@@ -1,10 +1,22 @@
 //! Plans the backup encryption key and the key ring, a Secret that keeps every key ever used, so
 //! that replacing the key leaves no backup unreadable. It is one of a reconcile's components.
 //!
-//! A recovery file is the export of the keys that a person saves outside of the cluster.
+//! A recovery file is the export of the keys that a person saves outside of the cluster. An
+//! annotation on the CretoCluster has digests of what the last one contains.
 //!
 //! Invariant: a running ledger encrypts with a generated key only once a recovery file has it. A
 //! key that replaces a deleted one therefore waits in its Secret as [`NEXT_BACKUP_KEY`].
+//!
+//! If the operator generates the key, its Secret goes through these stages:
+//!
+//! 1. While no backup uses a key, the new key is written as `KEY`, the entry that encrypts.
+//! 2. If the Secret is deleted later, it is recreated with the key in use, which comes from the
+//!    ring, and with a new key as the next one.
+//! 3. Once a recovery file has the next key, that becomes `KEY`.
+//!
+//! `OLD_KEYS` is the entry for keys that only decrypt. The safeguards are the protections in force,
+//! and record the id of the key in use. `Secrets::put` plans a write and returns an error until the
+//! Secret has the data, so no key is used before it is stored.
 
 use super::{
     Planner,
@@ -63,6 +75,10 @@ fn generate(secrets: &mut Secrets<'_>, cluster: &Cluster, name: &str, ring: &[Ha
 }
 
 /// Returns true if the last recovery file has the newest key in `secret`.
+///
+/// It computes the digest that a recovery file would record for the Secret now, and compares it
+/// with the saved one. The portable spec is the user's spec as a recovery file stores it, and tells
+/// `digests` which Secrets matter.
 fn is_saved(cluster: &Cluster, secret: &Secret) -> bool {
     let Some(saved) = &cluster.recovery_file else {
         return false;
@@ -75,13 +91,15 @@ fn is_saved(cluster: &Cluster, secret: &Secret) -> bool {
 /// Generates a backup key if the spec asks for that, and adds all keys in use to the ring.
 pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> Result<()> {
     let name = cluster.names.key_ring();
+    // These are the Secrets with the keys of the backup bucket, and of the one to restore from.
     let sources = cluster.encryption_secrets();
     if sources.is_empty() {
         return Ok(());
     }
 
     let mut ring: Vec<Hash> = parse(&text(secrets.get_or_copy(&name)?, OLD_KEYS)).collect();
-    // No key is generated while the destination may hold a ledger to restore.
+    // No key is generated while the destination (the bucket) may hold a ledger to restore, because
+    // a restore brings that ledger's key.
     if let Some(generated) = &cluster.generated_key
         && !cluster.awaits_destination()
     {
@@ -100,6 +118,7 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
     if !ring.is_empty() {
         let lines: Vec<String> = ring.iter().map(Hash::to_string).collect();
         secrets.put(&name, &[(OLD_KEYS, &lines.join("\n"))])?;
+        // The copy is a second Secret, from which `get_or_copy` rebuilds a deleted ring.
         secrets.update_copy(&name);
         // The ring outlives the CretoCluster, so the next one learns here that its keys are saved.
         if let Some(saved) = cluster.recovery_file.as_ref().map(|saved| json!(saved).to_string())
@@ -109,6 +128,7 @@ pub(super) fn plan(Planner { cluster, secrets, plan, .. }: &mut Planner<'_>) -> 
         {
             let mut patch = Secret::default();
             patch.annotations_mut().insert(ANNOTATION.into(), saved);
+            // The error only says that the write is not done. Nothing below needs the annotation.
             drop(secrets.write(&name, SecretWrite::Put(patch)));
         }
     }

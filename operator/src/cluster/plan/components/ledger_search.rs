@@ -2,6 +2,16 @@
 //! the condition EarlierLedger from its result. A recreated cluster can thus wait for a restore,
 //! instead of starting an empty chain. It is one of a reconcile's components.
 //!
+//! The destination is the bucket for backups. A ledger is a chain with the chains that it was
+//! restored from, and the bucket describes each backup in a manifest. A successor is a chain that
+//! was restored from this one. An abandoned chain is one that the spec gives up, and the search
+//! skips it. A standby is a cluster without a chain, which watches a replicated bucket until a
+//! restore.
+//!
+//! The Job is created, its result becomes the condition, and it is deleted. If it found nothing,
+//! the search is done. Otherwise it is repeated at an interval. A `Finding` is the condition's
+//! status, reason and message.
+//!
 //! Invariant: the condition is False only after a Job has listed this destination. An unreadable
 //! bucket or result never counts as empty.
 
@@ -28,6 +38,7 @@ const RESULT_GONE: &str = "the result of its Job is gone";
 #[derive(Deserialize)]
 struct SearchOutput {
     ledgers: Vec<Ledger>,
+    /// How many more ledgers there are than `ledgers` lists.
     omitted: usize,
 }
 
@@ -74,7 +85,8 @@ fn evaluate(
         return clear(backup);
     }
 
-    // The condition Superseded reports the successors.
+    // The condition Superseded reports the successors, so they are left out here. One is
+    // `authentic` if a holder of the backup key wrote it.
     ledgers.retain(|ledger| {
         !status.successors.iter().any(|next| next.authentic && next.chain_id == ledger.chain_id)
     });
@@ -102,8 +114,10 @@ fn evaluate(
         chains.chain(more).collect::<Vec<_>>().join(", ")
     );
 
-    // An upgrade must not degrade a cluster that has long been running beside another ledger.
-    // `bootstrap_version` is absent if the genesis is too old to record it.
+    // `LedgerFound` makes the cluster Degraded, and `OlderLedger` is only a warning. An upgrade
+    // must not degrade a cluster that has long been running beside another ledger. Such a cluster
+    // has no `bootstrap_version`, because its genesis (the chain's first document) is too old to
+    // record it.
     let is_new = status.bootstrap_version.is_some();
     let reason = if is_new || !status.bootstrapped { "LedgerFound" } else { "OlderLedger" };
     ("True", reason, message)
@@ -118,11 +132,13 @@ fn is_owned(job: &Job, cluster: &Cluster) -> bool {
 pub(crate) enum Phase {
     /// The cluster is paused or hibernates, so the last result stands.
     Suspended,
+    /// No search applies to this cluster, so a Job that is left is deleted.
     NotNeeded,
     /// This destination has been found to hold no other ledger.
     Done,
     /// The search waits until the nodes' version is known.
     VersionUnknown,
+    /// A Job is to run, or its result is to be read.
     Searching,
 }
 
@@ -146,6 +162,7 @@ pub(crate) fn phase(cluster: &Cluster, chain: &CretoClusterStatus) -> Phase {
     if was_clear && !cluster.is_standby() {
         return Phase::Done;
     }
+    // The Job runs the nodes' image, so its release has to be known.
     match crate::version::of_nodes(chain) {
         Some(_) => Phase::Searching,
         None if chain.bootstrapped => Phase::NotNeeded,
@@ -180,6 +197,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     let chain_id = chain.chain_id.as_deref().unwrap_or_default();
     let builder =
         JobBuilder { name: &name, ..JobBuilder::new(cluster, settings, &destination, chain_id) };
+    // The Job skips this cluster's own chain and the abandoned ones.
     let desired = builder.ledgers(chain.chain_id.iter().chain(&backup.abandoned_chains));
     let Some(live) = live else {
         planner.write(Component::LedgerSearch, Write::CreateJob(Box::new(desired)));
@@ -190,6 +208,9 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
     if live.job.metadata.deletion_timestamp.is_some() {
         return Ok(());
     }
+    // `SEARCHES` records the Job's image and arguments, and `LOCATION` its destination. A Job for
+    // other inputs, or of an earlier CretoCluster, is deleted, and a later reconcile creates the
+    // next.
     let differs = |key| live.annotation(key) != desired.annotations().get(key);
     if !is_owned(&live.job, cluster)
         || differs(SEARCHES)
@@ -200,6 +221,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         return Ok(());
     }
 
+    // A blocker is what keeps an active Job from running. Without one, there is no result yet.
     let finding = match (&live.run, &live.blocker) {
         (Run::Succeeded(result), _) if cluster.is_standby() => {
             let (replica, finding) = standby::evaluate(backup, result)
@@ -213,7 +235,8 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         (Run::Active, None) => return Ok(()),
     };
 
-    // Deleting a finished Job makes a later reconcile search again.
+    // Deleting a finished Job makes a later reconcile search again. That happens sooner after a
+    // failure, and sooner while the start of the chain waits for the result.
     let has_failed = finding.1 == FAILED;
     let is_clear = finding.0 == "False";
     let interval = match (chain.bootstrapped, has_failed) {
@@ -222,6 +245,8 @@ pub(super) fn plan(planner: &mut Planner<'_>, chain: &CretoClusterStatus) -> Res
         (true, false) => SignedDuration::from_hours(1),
     };
     let is_stale = live.finished_at.is_some_and(|at| snapshot.now.duration_since(at) > interval);
+    // After a clear result the search is `Done` and is not planned again, so its Job goes now. A
+    // Job that stays is suspended if only injected sidecars keep it active.
     if is_stale || is_clear {
         planner.write(Component::LedgerSearch, delete(&live.job));
     } else if let Some(patch) = live.stop_sidecars() {

@@ -1,6 +1,10 @@
 //! Patches `spec.inheritedMetadata` onto the objects that the operator never applies again, such as
 //! pods, Secrets and CretoBackups. It is one of the components that a reconcile plans after the
 //! chain.
+//!
+//! `spec.inheritedMetadata` holds the user's labels and annotations for all objects of the cluster.
+//! An annotation on each object records which keys it has inherited. `InheritedMetadata::of` reads
+//! these entries from an object, and `patch` also removes those that the spec no longer has.
 
 use super::{Component, Planner, Write};
 use crate::{
@@ -16,6 +20,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Returns the labels and annotations that the object of this kind and name inherits.
+///
+/// A pod inherits no key that `spec.podTemplate` sets. The Secret with a client's token also gets
+/// that client's `secretAnnotations`.
 pub(crate) fn inherited(cluster: &Cluster, kind: Kind, name: &str) -> InheritedMetadata {
     let mut all = cluster.spec.inherited_metadata.clone();
     let template = &cluster.spec.pod_template;
@@ -29,9 +36,11 @@ pub(crate) fn inherited(cluster: &Cluster, kind: Kind, name: &str) -> InheritedM
     all.annotations.extend(
         cluster.clients().filter(owns_secret).flat_map(|client| client.secret_annotations.clone()),
     );
+    // The operator sets these annotations itself, so that Argo CD does not prune retained objects.
     all.except(&BTreeMap::new(), &retained_annotations())
 }
 
+/// Plans a patch for each object whose inherited metadata is outdated.
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     for (kind, live) in require(planner.snapshot.unapplied.as_ref())? {
         let key = Key { kind: *kind, name: live.name.clone().unwrap_or_default() };
@@ -54,6 +63,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
 /// Returns the metadata patch for a CretoBackup. Users create these too, and a different value that
 /// they set takes precedence.
 fn backup_patch(desired: &InheritedMetadata, live: &ObjectMeta) -> Option<Value> {
+    // `labels` and `annotations` are reduced to the user's own entries: those that were not
+    // inherited, and that differ from the desired value. These keys are left out of the patch.
     let old = InheritedMetadata::of(live);
     let mut labels = live.labels.clone().unwrap_or_default();
     labels.retain(|key, value| {

@@ -1,9 +1,11 @@
 //! Plans the components around a chain, such as its certificates, client tokens and backups.
 //!
 //! A reconcile runs this after it has planned the chain itself. It is a pure function of the spec
-//! and a [`Snapshot`] of the live objects. The archiver streams the chain's records to a bucket,
-//! and the history reader serves them from there. The watermark tells the nodes what they may
-//! prune.
+//! and a [`Snapshot`] of the live objects. Not every reconcile checks every component:
+//! `snapshot.due` says which groups have their turn.
+//!
+//! Secrets come first. A component that needs one written plans that write and stops with an error.
+//! The caller writes the Secrets, updates the snapshot and plans again, before it applies the rest.
 //!
 //! Invariant: a component that fails blocks neither the chain nor the other components.
 
@@ -44,22 +46,33 @@ use serde_json::{Map, Value};
 /// The unit in which writes fail and are reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Component {
+    /// The Job that searches the bucket for an earlier ledger of this cluster.
     LedgerSearch,
+    /// The TLS certificate of the gateway, which is the proxy for clients.
     Certificate,
+    /// The clients' tokens.
     Clients,
+    /// The backup key, and the Secret that keeps all earlier ones.
     KeyRing,
+    /// The nodes' permission for the archiver's key to read their records.
     ArchiverKey,
+    /// The Deployment that streams the chain's records to a bucket.
     Archiver,
+    /// The history reader, a Deployment that serves old records from that bucket.
     History,
+    /// The CronJob for backups.
     Schedule,
+    /// The events that record changes of the settings in the ledger's topic `creto.admin`.
     AdminRecord,
+    /// The range of records that a verified backup holds, and that the nodes may therefore prune.
     Watermark,
+    /// `spec.inheritedMetadata` on objects that are never applied again.
     Metadata,
     /// Deletions that no condition depends on.
     Cleanup,
 }
 
-/// A write to the API server or to the validators. Each is safe to repeat.
+/// A write to the API server or to the validators, the nodes that vote. Each is safe to repeat.
 pub(crate) enum Write {
     Apply {
         desired: DesiredObject,
@@ -74,7 +87,8 @@ pub(crate) enum Write {
     CreateJob(Box<Job>),
     DeleteJob(Box<Job>),
     CreateBackup(Box<CretoBackup>),
-    /// Tells the validators which key may read their records. They forget it when they restart.
+    /// Tells the validators the fingerprint of the key that may read their records, or that none
+    /// may. They forget it when they restart.
     AuthorizeArchiver(Option<Hash>),
     SetWatermark(Option<Watermark>),
     LogAdminEvents(Vec<Map<String, Value>>),
@@ -116,7 +130,8 @@ pub(crate) struct Assessment {
     pub(crate) expiry_note: Option<String>,
     /// The result of the ledger search, if its Job has one.
     pub(crate) search_result: Option<Finding>,
-    /// What the search of a standby has found, if its Job has succeeded.
+    /// What the search of a standby has found, if its Job has succeeded. A standby is a cluster
+    /// without a chain, which watches a replicated bucket until a restore.
     pub(crate) replica: Option<StandbyStatus>,
     /// The settings that the topic `creto.admin` holds once [`Write::LogAdminEvents`] has
     /// succeeded.
@@ -154,11 +169,13 @@ pub(crate) fn plan(
             }
         });
     }
-    // A restore brings its own credentials.
+    // No credentials are generated while the bucket may hold a ledger to restore, because a restore
+    // brings its own.
     if due.credentials && !cluster.awaits_destination() {
         planner.run(Component::Certificate, certificate::plan);
         planner.run(Component::Clients, clients::plan);
     }
+    // The archiver, the history reader and the watermark use the result of the key ring.
     if due.credentials || due.archive || due.backups {
         planner.run(Component::KeyRing, keyring::plan);
     }
@@ -196,9 +213,11 @@ impl Planner<'_> {
     }
 
     /// Plans the write that brings an object into its desired state, unless it has another owner.
+    ///
+    /// An `object` of `None` means that it should not exist.
     fn converge(&mut self, component: Component, Desired { key, object }: Desired) -> Result<()> {
         let live = self.snapshot.object(&key)?;
-        // A pause has to suspend the CronJob.
+        // A paused cluster changes no object, except that the pause has to suspend the CronJob.
         if self.cluster.spec.paused && key.kind != Kind::CronJob {
             return Ok(());
         }
@@ -210,6 +229,7 @@ impl Planner<'_> {
                 return Err(anyhow!(PermanentError(format!("{key} {problem}"))));
             }
             (Some(object), None | Some(Owner::Ours)) => {
+                // `seal` annotates the object with the hash of its content.
                 let desired = resources::seal(key.kind, object);
                 if !live.is_some_and(|live| resources::is_up_to_date(&desired, live)) {
                     self.write(component, Write::Apply { desired, live: live.cloned() });
@@ -220,6 +240,7 @@ impl Planner<'_> {
                     self.write(component, Write::Delete { key, uid: uid.into() });
                 }
             }
+            // The object is terminating, or is not wanted and is absent or someone else's.
             _ => {}
         }
         Ok(())

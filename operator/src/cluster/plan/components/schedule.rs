@@ -1,5 +1,9 @@
 //! Plans the CronJob for scheduled backups with its RBAC objects, and the backup that a new chain
 //! takes at once. It is one of the components that a reconcile plans after the chain.
+//!
+//! The CronJob's pod makes no backup itself. It creates a CretoBackup, which the operator then
+//! runs, and that is what it needs the RBAC objects for. The chain is the ledger that the cluster
+//! runs, and its records are numbered by their sequence.
 
 use super::{Component, PermanentError, Planner, Write};
 use crate::{
@@ -21,7 +25,9 @@ pub(crate) fn is_first_backup_due(cluster: &Cluster) -> bool {
     let status = &cluster.status;
     let is_scheduled =
         spec.backup.iter().any(|backup| backup.schedule.is_some() && !backup.suspend);
+    // A restored chain starts at the last sequence of the chain that it continues.
     let start_sequence = status.restored.as_ref().map_or(0, |restored| restored.sequence);
+    // A chain that is too old to have recorded `bootstrap_version` is not new.
     let is_new = status.bootstrap_version.is_some() && status.last_backup.is_none();
     is_scheduled
         && is_new
@@ -30,12 +36,14 @@ pub(crate) fn is_first_backup_due(cluster: &Cluster) -> bool {
         && status.sequence > Some(start_sequence)
 }
 
+/// Plans the CronJob and its objects, or their removal, and then the first backup.
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let Planner { cluster, settings, snapshot, .. } = *planner;
     let mut has_foreign_rbac = false;
     for mut desired in schedule::objects(cluster, settings, image(cluster, settings)) {
-        // The CronJob's pods would get the permissions of someone else's ServiceAccount or Role,
-        // and whoever writes the CretoCluster chooses their image.
+        // The ServiceAccount and the Role come first in this loop. If one belongs to someone else,
+        // the CronJob's pods would get its permissions, and whoever writes the CretoCluster chooses
+        // their image. So the RoleBinding and the CronJob are removed.
         let kind = desired.key.kind;
         if has_foreign_rbac && matches!(kind, Kind::RoleBinding | Kind::CronJob) {
             desired.object = None;
@@ -46,6 +54,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
             unblock(planner, &cron_job["spec"]);
         }
         match planner.converge(Component::Schedule, desired) {
+            // The object belongs to someone else. The loop goes on, so that the removal above can
+            // happen. A foreign NetworkPolicy grants no permission.
             Err(error) if error.is::<PermanentError>() => {
                 has_foreign_rbac |= kind != Kind::NetworkPolicy;
                 planner.plan.assessment.errors.push((Component::Schedule, error));
@@ -68,6 +78,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
 }
 
 /// Deletes a Job that would keep the CronJob with this `spec` from starting the next one.
+///
+/// That is a Job of an outdated template (revision) whose pod does not run, or one whose work has
+/// ended and which only injected sidecars keep active.
 fn unblock(planner: &mut Planner<'_>, spec: &serde_json::Value) {
     let revision = spec["jobTemplate"]["metadata"]["annotations"][REVISION].as_str();
     let Planner { cluster, snapshot, .. } = *planner;

@@ -4,8 +4,17 @@
 //! Invariant: nothing is derived from a value before it is stored. [`Secrets::put`] fails until the
 //! snapshot has the value, so a crash cannot lose a key that is in use.
 //!
+//! The snapshot holds the objects that the reconcile has read. The failure is the normal way to
+//! wait: the component stops at it, the caller performs the planned `writes` and updates the
+//! snapshot, and the components are planned again. Then the same call succeeds.
+//!
 //! A Secret that others depend on has a copy, `NAME-copy`, from which it is rebuilt after its
 //! deletion. The copy is deleted with the CretoCluster.
+//!
+//! The original has no owner reference, and outlives it. A recovery file, the export of the keys
+//! that a person saves, is compared with a Secret by a digest that the Secret's UID salts. The
+//! annotation `ORIGINAL_UID` carries that UID through the copy to a rebuilt Secret, so that the
+//! saved file still counts as current.
 
 use super::metadata::inherited;
 use crate::{
@@ -75,6 +84,8 @@ impl<'a> Secrets<'a> {
         Ok(secret)
     }
 
+    /// Returns true if this very CretoCluster owns `secret`. One that an earlier CretoCluster of
+    /// the same name left behind is no valid copy.
     fn is_copy(&self, secret: &Secret) -> bool {
         secret.owner_references().iter().any(|owner| owner.uid == self.cluster.uid)
     }
@@ -118,7 +129,10 @@ impl<'a> Secrets<'a> {
         self.announce("SecretLost", format!("Secret {name} and its copy are gone, so {effect}"));
     }
 
-    /// Updates the copy of a valid Secret. Nothing waits for that, least of all a revocation.
+    /// Updates the copy of a Secret, whose content the caller has found valid.
+    ///
+    /// Errors are ignored, because no other work may wait for a copy, least of all the revocation
+    /// of a client's token.
     pub(super) fn update_copy(&mut self, name: &str) {
         let (Ok(Some(live)), Ok(copy)) = (self.get(name), self.get(&copy_of(name))) else { return };
         let name = copy_of(name);
@@ -127,6 +141,7 @@ impl<'a> Secrets<'a> {
             |copy: &Secret| copy.data == live.data && copy.annotations().get(ORIGINAL_UID) == uid;
         let metadata = match copy {
             Some(copy) if is_current(copy) || !self.is_copy(copy) => return,
+            // An existing copy is patched, and keeps its metadata.
             Some(_) => ObjectMeta::default(),
             None => metadata::owned(self.cluster, &name, self.cluster.names.labels()),
         };
@@ -143,7 +158,8 @@ impl<'a> Secrets<'a> {
         if self.get_owned(name)?.is_none() {
             secret.metadata = metadata::retained(self.cluster, name);
             inherited(self.cluster, Kind::Secret, name).add_to(&mut secret.metadata);
-            // Only some Secrets have a copy.
+            // Only some Secrets have a copy, and the snapshot reports one that it has not read as
+            // an error. That error is ignored.
             let uid = self
                 .copy(name)
                 .ok()
@@ -176,6 +192,8 @@ impl<'a> Secrets<'a> {
         if self.cluster.spec.paused {
             return Ok(());
         }
+        // This reconcile has already failed to write the Secret, so it reports that and does not
+        // retry.
         if let Some(failure) = self.snapshot.unwritable.get(name) {
             bail!(failure.clone());
         }

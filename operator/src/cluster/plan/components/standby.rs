@@ -2,7 +2,12 @@
 //! EarlierLedger. A standby is a cluster without a chain, which waits to restore a replicated
 //! bucket in a failover.
 //!
-//! The Job runs the restore's preflight and decides. This module only repeats what it says.
+//! The Job runs the checks that precede a restore, and decides. This module only repeats what it
+//! says. A failover is that restore, after the cluster that writes the original bucket is lost.
+//!
+//! EarlierLedger says whether the bucket holds a ledger of this cluster, so True is the normal
+//! state of a standby. A `Finding` is the condition's status, reason and message. A sequence is a
+//! record's number.
 
 use crate::cluster::Finding;
 use cretoai_crds::{Backup, StandbyStatus};
@@ -24,9 +29,13 @@ struct Restore {
     chain_id: String,
     sequence: i64,
     archived_at: Option<String>,
+    /// Whether later records are still on their way to the replicated bucket.
     lagging: bool,
+    /// Whether the standby lacks the backup key, so that only the names of objects were checked.
     key_missing: bool,
+    /// Says what the Job could not check.
     unchecked: Option<String>,
+    /// What puts a failover at risk.
     problem: Option<String>,
     /// The reason why the check has no result.
     error: Option<String>,
@@ -39,8 +48,8 @@ struct AnchorLog {
     error: Option<String>,
 }
 
-/// Returns the new status, unless the check has failed, and the condition. Returns `None` if the
-/// Job's result is gone.
+/// Returns the new `status.standby` and the condition, or `None` if the Job's result is gone. The
+/// status is `None` if the check has failed.
 pub(super) fn evaluate(backup: &Backup, result: &str) -> Option<(Option<StandbyStatus>, Finding)> {
     let SearchOutput { restore, anchor_log } = serde_json::from_str(result).ok()?;
     let location = backup.destination.location();
@@ -61,7 +70,8 @@ pub(super) fn evaluate(backup: &Backup, result: &str) -> Option<(Option<StandbyS
         ));
     }
 
-    // Kubernetes drops fractions of a second.
+    // Kubernetes drops fractions of a second, so they are dropped here too. Otherwise the stored
+    // status would never equal the computed one.
     let time = restore.archived_at.and_then(|time| time.parse::<Timestamp>().ok());
     let time = time.and_then(|time| Timestamp::from_second(time.as_second()).ok());
     let mut summary =
@@ -75,6 +85,8 @@ pub(super) fn evaluate(backup: &Backup, result: &str) -> Option<(Option<StandbyS
     status.archived_at = time.map(Time);
     status.key_missing = restore.key_missing.then_some(true);
 
+    // The origin is the name of the anchor log that this cluster starts after a failover. A spec
+    // names one so that the witnesses can learn the log's key in advance, which needs that key.
     let has_origin = backup.anchoring().is_some_and(|anchoring| anchoring.origin.is_some());
     let (reason, message) = match restore.problem {
         Some(problem) => ("FailoverAtRisk", format!("a failover is at risk: {problem}; {summary}")),

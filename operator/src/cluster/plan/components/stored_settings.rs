@@ -1,8 +1,10 @@
 //! Collects the settings that a restore needs: the spec, and the Secrets and ConfigMaps that it
 //! names.
 //!
-//! They are encrypted with the seed of the client tokens, and stored in the client list, which the
-//! backups copy to the bucket. The planner of that list calls this in each credentials check.
+//! They are stored in the client list, the Secret that records the tokens of the ledger's clients,
+//! because the backups copy that list to the bucket. They are encrypted with the seed, the random
+//! secret from which those tokens are derived. The planner of the list calls this whenever it
+//! checks the tokens.
 
 use crate::{
     cluster::snapshot::Snapshot,
@@ -18,7 +20,7 @@ use cretoai_crds::{
 use k8s_openapi::{ByteString, api::core::v1::ConfigMap};
 use kube::{Resource, ResourceExt, api::ObjectMeta};
 
-/// The settings share a Secret of 1 MiB with the clients, and grow by a third in it.
+/// The settings share a Secret of 1 MiB with the clients, and their encoding there adds a third.
 const MAX_BYTES: usize = 600 << 10;
 
 /// The encrypted settings for the next revision of the client list.
@@ -30,19 +32,24 @@ pub(super) struct EncryptedSettings {
 
 /// Returns the current spec, and the objects that it names.
 ///
-/// An object that is gone or cannot be read keeps the content that the list had `before`. So its
-/// deletion does not cost the only other copy, and no revocation waits for it.
+/// An object that is gone or cannot be read keeps the content that the list had `before`. So
+/// deleting it does not also destroy its only copy. Nor does it fail the plan of the list, which
+/// would delay the revocation of a token.
 pub(super) fn collect(
     cluster: &Cluster,
     snapshot: &Snapshot,
     before: &ClientList,
     seed: &[u8],
 ) -> Result<EncryptedSettings> {
+    // The portable spec is the user's spec without defaults, in a form that means the same in
+    // another CretoCluster. `lasting` removes one-time requests from it, such as a pause or a
+    // restore.
     let spec = lasting(&cluster.portable_spec);
     let references = References::stored(&cluster.names.cluster, &spec);
     let mut settings = StoredSettings { spec, secrets: Vec::new(), config_maps: Vec::new() };
     // After the loss of the seed, the earlier settings cannot be decrypted any more.
     let earlier = before.settings.as_ref().and_then(|old| StoredSettings::decrypt(old, seed).ok());
+    // `settings` has no objects yet, so it stands for "nothing was stored".
     let earlier = earlier.unwrap_or_else(|| settings.clone());
 
     let mut problem = None;
@@ -76,7 +83,8 @@ fn config_map(snapshot: &Snapshot, name: &str) -> Result<Option<ConfigMap>> {
 
 /// Returns the `live` object with only its name and labels as metadata, or else the earlier one.
 ///
-/// Other metadata changes without the content, and each change restarts the archiver.
+/// Other metadata changes without the content. Each change of the list restarts the archiver, the
+/// pod that copies it to the bucket. A failure to read is recorded in `problem`.
 fn current<K: Resource + Clone>(
     name: &str,
     live: Result<Option<K>>,

@@ -1,6 +1,11 @@
 //! Plans the watermark, which tells the nodes which records the newest verified CretoBackup holds,
 //! so that they may prune them. It is one of a reconcile's components. The archiver, which backs up
 //! continuously, sends a watermark of its own.
+//!
+//! To prune is to delete the oldest records from a node's volume. Records are numbered by their
+//! sequence, and the chain hash covers all records up to one. The destination is the bucket, and
+//! the archive is all that it holds of the ledger. Records may also expire, which deletes them from
+//! the bucket. The cutoff is the last record that has expired.
 
 use super::{Component, Planner, Write};
 use crate::{
@@ -19,8 +24,9 @@ use kube::ResourceExt;
 
 /// Returns the watermark of the newest verified backup in the current destination.
 ///
-/// There is none if no key in `keys` decrypts that backup, or if its verification is too old. Nor
-/// is there one if a later backup failed, because that may have found damage in shared objects.
+/// `keys` holds the ids of the backup keys that the cluster has. There is no watermark if none of
+/// them decrypts that backup, or if its verification is too old. Nor is there one if a later backup
+/// failed, because backups share objects in the bucket, and it may have found damage in those.
 fn select(
     cluster: &Cluster,
     backups: &[CretoBackup],
@@ -45,7 +51,10 @@ fn select(
     let first = status.first_sequence?;
     let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
     let age = now.duration_since(status.verified_at.as_ref()?.0).try_into().unwrap_or_default();
+    // A verification counts for 2 hours if there is an archiver, and otherwise for 35 days.
     let is_stale = !is_renewed(age, spec.continuous.is_some());
+    // A node remembers the ids of the archive that it prunes against. Another archive may take its
+    // place only if that has the whole ledger, or if the spec abandons the earlier destinations.
     let archive = status.archive_complete.map(|is_complete| ArchiveIdentity {
         ids: status.archive_ids.iter().cloned().collect(),
         replaces_others: is_complete || destinations::are_abandoned(cluster),
@@ -59,13 +68,18 @@ fn select(
     })
 }
 
-/// Returns true if pruning depends on backups.
+/// Returns true if pruning depends on backups: the running chain has a retention limit, and
+/// `spec.storage.records.requireArchived` is not turned off.
 pub(crate) fn is_required(cluster: &Cluster) -> bool {
     cluster.limits_records() && cluster.requires_archived() && cluster.status.bootstrapped
 }
 
+/// Plans to send the watermark to the nodes, or `None` if no backup qualifies.
 pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let cluster = planner.cluster;
+    // Nothing is sent while a generated backup key exists only in this namespace, because its loss
+    // would make the backups of pruned records unreadable. The nodes also have to run one supported
+    // image.
     if is_required(cluster) && !cluster.has_unsaved_key() && cluster.runs_supported_image() {
         let watermark = select(
             cluster,
