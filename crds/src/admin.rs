@@ -2,6 +2,11 @@
 //!
 //! The admin key signs the genesis (the chain's founding document) and every change of the
 //! validators. Without this field, the operator generates the key.
+//!
+//! The key is either a seed in a Secret (32 bytes from which the key pair is derived), or stays in
+//! a signer, an HTTPS endpoint that signs on request. To change the key of a running chain,
+//! `secretName` or `signer` names the new key, and `replaces` or `replacesSigner` names the present
+//! one, which signs the change.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,11 @@
 //!
 //! An anchor is a signed statement of how far the ledger has come. Outside servers, the witnesses,
 //! cosign a log of anchors, so that an auditor can detect a rewritten history.
+//!
+//! The archiver, the pod that copies new records to the backup bucket, keeps that log there. The
+//! log's name is its origin. A restore starts a new chain with a new ID, which either starts its
+//! own log or takes over that of the old chain. A standby is a cluster in a second region that
+//! waits for such a restore, which is then called a failover.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,25 @@
 //! A CretoBackup is one upload of the ledger to a bucket. Between backups, the archiver pod copies
 //! new records there. A sequence is a record's position in the ledger. A restore starts a new chain
 //! that continues the old one's records.
+//!
+//! A CretoBackup passes these phases, or ends as Failed:
+//!
+//! 1. Pending: it waits for its turn, or for a node to read from.
+//! 2. Running: a Job reads the records from a node and uploads those that the bucket lacks.
+//! 3. Verifying: a Job reads the backup back, and checks the validators' signatures.
+//! 4. Completed: the backup is verified. Only now does it count for retention and health.
+//!
+//! The descriptions below use these terms:
+//!
+//! - A record is certified once a quorum of the validators has signed a checkpoint that covers it.
+//! - A recovery file is the copy of the keys and the bucket's credentials that a person keeps
+//!   outside of Kubernetes.
+//! - Nodes prune old records from their volumes, and a history reader then serves them from the
+//!   bucket. Records expire when they leave the bucket too, by way of its trash directory.
+//! - A standby is a cluster in a second region that waits for a restore. A switchover is a planned
+//!   move there, for which the old cluster hibernates (stops all pods) first.
+//! - The fence makes the old cluster's gateway refuse writes once its chain has been restored.
+//! - An erasure order is an entry, signed by the admins, that hides other entries from all reads.
 
 use crate::{
     anchoring::Anchoring,
@@ -108,7 +127,8 @@ impl Backup {
         self.continuous.as_ref()?.anchoring.as_ref()
     }
 
-    /// Sets `takeOverFrom`, if there are witnesses. Returns whether there are.
+    /// Sets `anchoring.takeOverFrom`, the ID of the old chain whose witnessed log a restored chain
+    /// continues. Returns false, and changes nothing, if the spec has no `anchoring`.
     pub fn take_over_anchors(&mut self, from: Option<String>) -> bool {
         let anchoring =
             self.continuous.as_mut().and_then(|continuous| continuous.anchoring.as_mut());
@@ -117,7 +137,8 @@ impl Backup {
         true
     }
 
-    /// Returns the name of the Secret with every backup key that the operator has seen.
+    /// Returns the name of the key ring: the Secret with every backup key that the operator has
+    /// seen, so that older backups stay readable after the key has changed.
     #[must_use]
     pub fn key_ring(cluster: &str) -> String {
         format!("{cluster}-backup-keyring")
@@ -582,8 +603,9 @@ impl CretoBackupStatus {
 
     /// Returns the destination from which to restore this backup.
     ///
-    /// If `present` is the same location, it supplies the current credentials, while the key stays
-    /// the backup's own. Returns `None` if the status has only `place`, and `present` is not there.
+    /// `present` is the destination in the cluster's spec. If that is the backup's location, it
+    /// supplies the current credentials, while the key stays the backup's own. Otherwise the result
+    /// is the destination that this status records, which is `None` if it has only `place`.
     #[must_use]
     pub fn source(&self, present: Option<&Destination>) -> Option<Destination> {
         let Some(present) = present.filter(|present| self.is_in(present)) else {

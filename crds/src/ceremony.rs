@@ -3,6 +3,15 @@
 //! Each owner runs its own CretoCluster, and they exchange files through the ConfigMap
 //! `NAME-ceremony`. A file's key is its owner's name with one of these extensions. The genesis is
 //! the chain's founding document, and a reconfiguration changes its validators or admin keys.
+//!
+//! An owner is an organization with its own validators (voting nodes) and its own admin key, which
+//! signs for it. A chain is created in these steps:
+//!
+//! 1. Each owner publishes an offer, with its admin key and its validators.
+//! 2. All offers together determine the genesis, and each owner publishes its signature of that.
+//!
+//! For a later change, one owner publishes the reconfiguration as an order, and the others respond
+//! with approvals.
 
 /// Extension of the file with an owner's offer.
 pub const OFFER: &str = ".offer";

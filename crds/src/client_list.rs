@@ -1,8 +1,16 @@
-//! The list of API clients that a cluster's gateway admits. The operator stores it in a Secret, and
-//! backups carry it.
+//! The list of API clients that a cluster's gateway (its HTTP API) admits. The operator stores it
+//! in a Secret, and backups carry it.
 //!
-//! A token is derived from the cluster's seed and a random nonce. The list thus holds no token, and
-//! a recovery file with the seed also restores clients that were added or rotated later.
+//! The seed is a random secret that the operator generates for each cluster. A client's token is
+//! derived from the seed and a random nonce. The list thus holds no token. A recovery file, the
+//! copy of the keys that a person saves outside of Kubernetes, has the seed. With the list from the
+//! bucket, it therefore also restores clients that were added or rotated after it was saved.
+//!
+//! A token is rotated in three steps:
+//!
+//! 1. The client gets a new nonce, and the hash of its old token moves to `retiring`.
+//! 2. Once all gateways admit the new token, it is published in the client's Secret.
+//! 3. After the client's `overlapSeconds`, the old hash is dropped.
 //!
 //! The list also carries the cluster's [settings](crate::stored_settings).
 //!
@@ -15,7 +23,8 @@ use serde::{Deserialize, Serialize};
 
 /// The key of the encoded list in [`list_secret`].
 pub const LIST_KEY: &str = "list";
-/// The key of the gateway's tokens file in [`list_secret`].
+/// The key of the gateway's tokens file in [`list_secret`]. That file has the hashes of the
+/// clients' tokens with their access, in the form that gateways load.
 pub const TOKENS_KEY: &str = "clients.toml";
 /// The key of the seed in [`seed_secret`].
 pub const SEED_KEY: &str = "seed";
@@ -40,7 +49,8 @@ pub struct ClientList {
     pub revision: i64,
     /// The declared clients.
     pub clients: Vec<Issued>,
-    /// The content of `spec.api.tokens`.
+    /// The content of the Secret key that `spec.api.tokens` names: a further tokens file, which the
+    /// user writes.
     pub tokens_file: Option<ByteString>,
     /// Whether callers without a token are refused, for a restore that cannot decrypt `settings`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -59,7 +69,10 @@ pub struct ClientList {
 pub struct Issued {
     /// The client's entry in the spec.
     pub spec: ApiClient,
-    /// The part of that entry which gateways admit, while the rest waits for a protective rule.
+    /// The part of that entry which gateways admit, if it is not all of it.
+    ///
+    /// New access is held back until every gateway pod has the rules that protect it. Otherwise an
+    /// old pod could store a new client's events in the clear, in a topic meant for digests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub narrowed: Option<ApiClient>,
     /// The random value from which, with the seed, the current token is derived.
@@ -87,6 +100,7 @@ impl Issued {
     }
 }
 
+/// Returns the MAC of the JSON of a list, which only a holder of `seed` can compute.
 fn mac(seed: &[u8], json: &str) -> blake3::Hash {
     blake3::keyed_hash(
         &blake3::derive_key("cretoai.io 2026 the client list", seed),
@@ -118,6 +132,7 @@ impl ClientList {
     pub fn verify(text: &str, seed: &[u8]) -> Result<Self> {
         let list = Self::decode(text)?;
 
+        // The MAC covers only the JSON, so the revision in the header must equal the one in there.
         let (header, json) = text.split_once('\n').unwrap_or_default();
         let tag =
             header.strip_prefix(&format!("{} ", list.revision)).and_then(|hex| hex.parse().ok());

@@ -137,6 +137,7 @@ pub struct Access {
 }
 
 impl Access {
+    /// Returns the fields in the order in which `Destination::store` unpacks them.
     const fn settings(&self) -> [&Option<String>; 4] {
         [&self.prefix, &self.endpoint, &self.credentials_secret, &self.ca_config_map]
     }
@@ -164,6 +165,7 @@ fn s3_rule(is_valid: &str, message: &str) -> kube::core::Rule {
     rule.message(message).optional_old_self(true)
 }
 
+/// Returns the rule that rejects a URL or a path as the name of an S3 bucket.
 pub(crate) fn s3_bucket_rule() -> kube::core::Rule {
     s3_rule(
         "!self.s3.bucket.matches('[/ ]')",
@@ -171,6 +173,7 @@ pub(crate) fn s3_bucket_rule() -> kube::core::Rule {
     )
 }
 
+/// Returns the rule that rejects an S3 endpoint with a path that contains the bucket's name.
 pub(crate) fn s3_endpoint_rule() -> kube::core::Rule {
     s3_rule(
         "!has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || \
@@ -182,7 +185,8 @@ pub(crate) fn s3_endpoint_rule() -> kube::core::Rule {
 /// The settings that all stores have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store<'a> {
-    /// The bucket as `cretoai-backup --bucket` takes it.
+    /// The bucket as `--bucket` of the program `cretoai-backup` takes it: the bare name for S3,
+    /// `az://CONTAINER` for Azure, and `gs://BUCKET` for Google.
     pub bucket: String,
     /// The prefix of all object names.
     pub prefix: Option<&'a str>,
@@ -204,6 +208,7 @@ impl Destination {
             }
             (_, Some(azure), _) => (format!("az://{}", azure.container), azure.access.settings()),
             (.., Some(gcs)) => (format!("gs://{}", gcs.bucket), gcs.access.settings()),
+            // The schema requires one store, so this is only a default value.
             (None, None, None) => return Store::default(),
         };
         let [prefix, endpoint, credentials_secret, ca_config_map] = settings.map(Option::as_deref);
@@ -226,6 +231,7 @@ impl Destination {
                 ("AZURE_CLIENT_ID", true),
                 ("AZURE_CLIENT_SECRET", true),
             ],
+            // What is neither S3 nor Azure is Google.
             (None, None) => &[("GOOGLE_SERVICE_ACCOUNT_KEY", false)],
         }
     }

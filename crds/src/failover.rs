@@ -2,6 +2,12 @@
 //!
 //! A standby is a CretoCluster without a chain that waits to be restored from a replica of the
 //! bucket. A successor is a restored chain that continues this cluster's chain.
+//!
+//! The object store keeps that replica up to date. A restore starts a new chain, with a new ID,
+//! from the records in it; a sequence is a record's position. The old cluster looks for successors
+//! in its bucket, so that it can stop accepting writes which the new chain would lack. The
+//! witnessed log is a log of the chain's hashes that outside servers, the witnesses, cosign for
+//! auditors.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;

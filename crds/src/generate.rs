@@ -52,6 +52,7 @@ pub fn crd() -> Result<CustomResourceDefinition> {
         let schema = spec
             .pointer_mut(kubernetes_type)
             .with_context(|| format!("the CRD lacks {kubernetes_type}"))?;
+        // Only the children lose their descriptions, so the field keeps the one from our spec.
         for key in ["properties", "items"] {
             if let Some(children) = schema.get_mut(key) {
                 drop_descriptions(children);
@@ -64,6 +65,8 @@ pub fn crd() -> Result<CustomResourceDefinition> {
         .context("the CRD has no schema")?;
     tighten_schema(schema);
 
+    // These CEL rules refuse an edit that leaves out a field which protects the ledger, such as
+    // `spec.backup`. They go at the root, because a field's own rules do not run once it is absent.
     let rules =
         schema["x-kubernetes-validations"].as_array_mut().context("the CRD has no rules")?;
     rules.extend(crate::safeguards::omission_rules().iter().map(|rule| json!(rule)));
@@ -105,6 +108,7 @@ fn tighten_schema(schema: &mut Value) {
                 map.entry("minimum").or_insert_with(|| json!(i32::MIN));
                 map.entry("maximum").or_insert_with(|| json!(i32::MAX));
             }
+            // k8s-openapi inlines the schema of a quantity, so only its long description marks it.
             let is_quantity = map
                 .get("description")
                 .and_then(Value::as_str)
@@ -144,6 +148,7 @@ pub fn files() -> Result<Vec<(String, String)>> {
         annotations.extend(NEVER_PRUNE.map(|(key, value)| (key.into(), value.into())));
         let name = format!("{}.yaml", crd.spec.names.plural);
         files.push((format!("crds/yaml/{name}"), to_yaml(&crd)?));
+        // Two charts have the definition. The operator's chart installs it only on request.
         let yaml = chart_yaml(crd)?;
         let optional = ["{{- if (.Values.crds).install }}\n", &yaml, "{{- end }}\n"].concat();
         files.push((format!("charts/creto-crds/templates/{name}"), yaml));

@@ -5,6 +5,10 @@
 //!
 //! Invariant: every field is one that the operator acts on, every rejection is a sentence that
 //! names the field and the fix, and every list, map and string has a bound.
+//!
+//! There are two kinds. A CretoCluster runs a chain: a ledger that its validators (voting nodes)
+//! replicate. A CretoBackup is one upload of that ledger to a bucket. The public modules hold the
+//! rules and formats on which the operator and the plugin, `kubectl creto`, have to agree.
 
 // Doc comments are the descriptions in the CRDs, which are plain text.
 #![allow(rustdoc::bare_urls)]
@@ -64,12 +68,17 @@ pub use status::{
     StorageStatus, Summary,
 };
 
-/// The annotation of a CretoCluster that pins its protocol version. A running chain is raised to it.
+/// The annotation of a CretoCluster that pins its protocol version, the version of the chain's
+/// rules and formats. A running chain is raised to it, which cannot be undone.
 pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";
 
-/// The annotation of a node's pod that lets it rejoin from a snapshot. Its value is the node's
-/// newest sequence, so it has no effect once the node has moved on.
+/// The annotation of a node's pod that lets a node which cannot catch up delete its records, and
+/// rejoin from a snapshot of its peers' state.
+///
+/// Its value is the node's newest sequence (record number), so it has no effect once the node has
+/// moved on.
 pub const REJOIN_AT: &str = "cretoai.io/rejoin-at";
 
-/// The loopback port of `cretoai-backup proxy`.
+/// The loopback port of `cretoai-backup proxy`, which runs in a temporary pod. The plugin forwards
+/// to it in order to read a bucket that only pods can reach.
 pub const RELAY_PORT: u16 = 3128;

@@ -2,6 +2,11 @@
 //!
 //! Either other owners run them, each with its own CretoCluster and admin key, or this owner does,
 //! on machines outside of Kubernetes.
+//!
+//! An owner is an organization. Its admin key signs the chain's founding document and each
+//! reconfiguration, which is a change of the validators or admin keys. With several owners, the
+//! operator signs only what a person has approved by writing its ID or fingerprint into `sign`,
+//! `admits` or `expels`. `node.toml` is the configuration file of a node.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

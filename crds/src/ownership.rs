@@ -3,6 +3,10 @@
 //!
 //! Server-side apply removes a field only if no other manager owns it. So a plugin that kept what
 //! it wrote would turn the removal of a client from the manifest into a no-op.
+//!
+//! The plugin is `kubectl creto`. It rewrites `metadata.managedFields` with the result of
+//! `release`, and the operator reports the result of `fault` as a warning. A client is an item of
+//! `spec.api.clients`, so one that stays in the spec keeps its access to the ledger.
 
 use crate::{CretoCluster, PROTOCOL_VERSION, recovery_file};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry, Time};
@@ -36,9 +40,11 @@ fn is_apply(entry: &ManagedFieldsEntry) -> bool {
 /// server-side apply.
 #[must_use]
 pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFieldsEntry> {
+    // The length of the field set's JSON serves as a measure of how much of the spec it covers.
     let size = |entry: &ManagedFieldsEntry| {
         Some(entry.fields_v1.as_ref()?.0.get("f:spec")?.to_string().len())
     };
+    // Neither a writer of a subresource, such as `kubectl scale`, nor a restore has the manifest.
     let candidates = entries.iter().filter(|entry| {
         size(entry).is_some()
             && entry.subresource.is_none()
@@ -48,7 +54,8 @@ pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFields
     candidates.max_by_key(|entry| (is_apply(entry), size(entry)))
 }
 
-/// Explains why the manifest of `cluster` does not control its spec, with the fix.
+/// Explains why the manifest of `cluster` does not control its spec, with the fix. Returns `None`
+/// if it does.
 #[must_use]
 pub fn fault(cluster: &CretoCluster) -> Option<String> {
     let entries = cluster.metadata.managed_fields.as_deref()?;
@@ -83,7 +90,8 @@ pub fn fault(cluster: &CretoCluster) -> Option<String> {
     })
 }
 
-/// Removes the field at `path`, and returns it with its parents.
+/// Removes the field at `path` from a field set, and returns it wrapped in its parents, so that the
+/// result is a field set too.
 fn take(fields: &mut Value, path: &[&str]) -> Option<Value> {
     let (name, rest) = path.split_first()?;
     let fields = fields.as_object_mut()?;
@@ -106,8 +114,12 @@ fn merge(into: &mut Value, fields: &Value) {
     }
 }
 
-/// Removes the defaults inside the objects that a manifest leaves empty, such as `history: {}`.
-/// Server-side apply deletes an object together with the last field that its manager gives up.
+/// Removes from `inherited` the defaults inside the objects that the field set `manifest` leaves
+/// empty, such as `history: {}`.
+///
+/// Server-side apply deletes an object together with the last field that its manager gives up. If
+/// the manifest's manager inherited these defaults, its next apply would give them all up, and so
+/// delete the object.
 fn drop_defaults(inherited: &mut Value, manifest: &Value) {
     let Some(fields) = inherited.as_object_mut() else { return };
     for (key, field) in fields.iter_mut().filter(|(key, _)| key.starts_with("f:")) {
@@ -121,14 +133,17 @@ fn drop_defaults(inherited: &mut Value, manifest: &Value) {
 
 /// Returns `entries` after those that `is_released` selects have given up their part of the spec.
 ///
-/// It goes to the manager `heir`, or to nobody. The released entries keep one-time requests such as
-/// `spec.bootstrap`: no manifest has those, so the heir's next apply would remove them.
+/// That part goes to the manager `heir`, or to nobody. The released entries keep one-time requests
+/// such as `spec.bootstrap`: no manifest has those, so the heir's next apply would remove them.
 #[must_use]
 pub fn release(
     entries: &[ManagedFieldsEntry],
     is_released: impl Fn(&ManagedFieldsEntry) -> bool,
     heir: Option<&ManagedFieldsEntry>,
 ) -> Vec<ManagedFieldsEntry> {
+    // The plugin's commands write these: the backup to restore, the old chain whose log of hashes
+    // the restored one continues, the digests of the saved recovery file (the user's copy of the
+    // keys), and the protocol version to which the chain is raised.
     let requests: [&[&str]; 4] = [
         &["spec", "bootstrap"],
         &["spec", "backup", "continuous", "anchoring", "takeOverFrom"],

@@ -1,5 +1,9 @@
 //! The schemas of `spec.inheritedMetadata` and `spec.placement`: the labels and annotations that
 //! the operator copies to every object, and where pods other than the validators are scheduled.
+//!
+//! Validators are the nodes that vote on the ledger. The other pods are the gateway, which serves
+//! clients, the archiver, which copies new records to the backup bucket, the history readers, which
+//! serve old records from there, and the Jobs of backups and restores.
 
 use crate::rules;
 use k8s_openapi::api::core::v1::Toleration;
@@ -8,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Annotation with the keys that an object has inherited, so that they can be removed again.
+/// Annotation with the keys that an object has inherited, so that they can be removed again. Its
+/// value is `LABEL,LABEL;ANNOTATION,ANNOTATION`.
 pub const INHERITED_KEYS: &str = "cretoai.io/inherited";
 
 /// Labels and annotations of every object that the operator creates.
@@ -48,7 +53,8 @@ impl InheritedMetadata {
         }
     }
 
-    /// Returns a copy without the keys that an object has of its own.
+    /// Returns a copy without the keys of `labels` and `annotations`, which an object has of its
+    /// own, so that inherited values do not overwrite those.
     #[must_use]
     pub fn except(
         &self,

@@ -3,6 +3,15 @@
 //!
 //! It is an annotation because a GitOps sync reverts the spec. It names the chain, so it has no
 //! effect on the chain that follows. The operator deletes nothing because of it.
+//!
+//! A quorum is the number of validators (voting nodes) that the chain needs to go on. The value
+//! records the step, so that an interrupted command can resume:
+//!
+//! 1. `CHAIN`, the chain's ID: the operator fences the chain. Its NetworkPolicies cut the nodes off
+//!    from clients and from each other, while the command backs up the surviving nodes.
+//! 2. `CHAIN:SEQUENCE`: the bucket is verified to have all records up to that number. The command
+//!    deletes the volumes, and requests the restore.
+//! 3. The command removes the annotation once the new chain is ready.
 
 use crate::{CretoCluster, CretoClusterStatus};
 use std::fmt;
@@ -43,7 +52,8 @@ impl Replacement {
 /// They need not reach each other, because the fence may be what keeps them apart.
 #[must_use]
 pub fn has_quorum_of_keys(status: &CretoClusterStatus) -> bool {
-    // Only a validator has a node id. In these three roles it responds, and its key is valid.
+    // Only a validator has a node id. In these three roles it responds, and its key is valid: it
+    // votes, is behind the others, or is not connected to them.
     let responding = status.members.iter().filter(|member| {
         member.node_id.is_some() && ["Validator", "CatchingUp", "Isolated"].contains(&&*member.role)
     });

@@ -1,5 +1,9 @@
 //! The schemas of `spec.resources` and `spec.api.resources`: CPU and memory of the nodes and of the
 //! gateway, with their default requests.
+//!
+//! The nodes are the pods that replicate the ledger, and the gateway's pods serve its clients. The
+//! gateway has two defaults: `Default` applies if the spec has no `resources` at all, and the
+//! smaller `gateway_requests` if it has them without requests.
 
 use crate::rules;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;

@@ -14,6 +14,7 @@ pub(crate) fn ratcheted(rule: &str, message: &str) -> Rule {
 
 /// Returns the pattern of schedules: five cron fields, a macro, or `@every` with a duration.
 fn schedule_pattern() -> String {
+    // One value of each field: minute, hour, day of the month, month and weekday.
     let values = [
         "0*[0-5]?[0-9]",
         "0*(1?[0-9]|2[0-3])",
@@ -22,6 +23,8 @@ fn schedule_pattern() -> String {
         "(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)",
     ];
     let fields = values.map(|value| {
+        // A field is a list of items. An item is a wildcard, a value or a range, with an optional
+        // step.
         let item = format!("([*?]|{value}(-{value})?)(/0*[1-9][0-9]*)?");
         format!("{item}(,{item})*")
     });
@@ -68,6 +71,9 @@ pub(crate) fn window_schedule() -> Rule {
 
 /// Returns the rule that rejects less than 1M of memory in the requests or limits in `field`.
 /// That is a mistaken unit: `512m` is half a byte, and `512` is 512 bytes.
+///
+/// A quantity may be an integer or a string, so the rule has a branch for each. Both let zero pass,
+/// and text that is no quantity is left to the schema's pattern.
 pub(crate) fn memory(field: &str) -> Rule {
     ratcheted(
         // Unlike `self.memory`, an index has a size that the API server's cost estimate knows.

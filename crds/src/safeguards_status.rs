@@ -1,4 +1,12 @@
 //! `CretoCluster.status.safeguards`. The rules that use it are in [`crate::safeguards`].
+//!
+//! Safeguards are the operator's record of the protections that are in force, such as encrypted
+//! backups. With it, a spec that leaves a field out cannot silently give one up.
+//!
+//! A recovery file is the copy of the keys that a person saves outside of Kubernetes. A retained
+//! chain is one whose volumes have outlived their CretoCluster. The gateway is the ledger's HTTP
+//! API, and its fence refuses writes once the ledger has been restored elsewhere. The archiver
+//! copies new records to the backup bucket, and nodes prune when they delete their oldest records.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,17 @@
 //! A chain is a ledger that its validators (voting nodes, one pod each) replicate. Its genesis is
 //! the founding document, which the admin key signs. Doc comments on the schema types are the CRD's
 //! descriptions, so run `make crds` after changing one.
+//!
+//! The descriptions use these terms:
+//!
+//! - A payload is a client's write. Nodes batch payloads into vertices, and a decision, one round
+//!   of consensus, orders those into a record. It needs the votes of a quorum of the validators.
+//! - A validator is faulty, or Byzantine, if it may lie. An absent one merely does not vote.
+//! - The protocol version is that of the chain's rules. Version 4 has smaller quorums if the number
+//!   of validators is 6, 9 or a higher multiple of three.
+//! - An owner is an organization. Several can share a chain, each with its own CretoCluster.
+//! - The gateway is the HTTP API in front of the nodes, and the archiver copies new records to the
+//!   backup bucket. `node.toml` is the configuration file of a node.
 
 use crate::{
     admin::{Admin, AdminSigner},
@@ -294,14 +305,16 @@ impl CretoClusterSpec {
         self.members.as_ref().filter(|members| members.chain.is_some())
     }
 
-    /// Returns true if the nodes have a retention limit.
+    /// Returns true if the nodes have a retention limit, above which they delete their oldest
+    /// records.
     #[must_use]
     pub fn limits_records(&self) -> bool {
         let records = self.storage.records.as_ref();
         records.is_some_and(|kept| kept.max_age_hours.or(kept.max_size_mb).is_some())
     }
 
-    /// Returns the topics of `api.intake`.
+    /// Returns the topics (named streams of entries) that have rules in `api.intake`, the gateway's
+    /// endpoint for log shippers.
     pub fn intake_topics(&self) -> impl Iterator<Item = &IntakeTopic> {
         self.api.iter().flat_map(|api| &api.intake).flat_map(|intake| &intake.topics)
     }
@@ -313,8 +326,8 @@ impl CretoClusterSpec {
         topics.map(|topic| topic.name.clone()).collect()
     }
 
-    /// Returns true if a history reader of this effective spec serves the records in `source`,
-    /// which a restore of only the newest records leaves there.
+    /// Returns true if a history reader serves the records in `source`, which a restore of only the
+    /// newest records leaves there. The spec must be effective, that is, have its defaults applied.
     ///
     /// A history reader is a pod that reads the cluster's own backup destination for the gateway.
     /// So `source` must be that destination, and there must be a gateway.

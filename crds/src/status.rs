@@ -6,6 +6,12 @@
 //!
 //! An epoch is a period with one set of validators, a view is a period with one leader, and a
 //! sequence is a record's position in the ledger.
+//!
+//! Validators, also called members, are the nodes that vote on each record, and a decision needs a
+//! quorum of them. One participates if it votes on the newest records. A learner follows the chain
+//! without a vote. The genesis is the chain's founding document, and the chain hash is a running
+//! hash of all records, so nodes with the same one have the same history. An owner is one of
+//! several organizations that share a chain.
 
 use crate::backup::{LastBackup, Restored};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

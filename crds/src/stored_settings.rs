@@ -1,9 +1,13 @@
 //! The settings that the bucket keeps, so that a restore brings back the current ones.
 //!
-//! They travel inside the [client list](crate::client_list), so no revision of that list has a
-//! client without the rules of its topics. The archiver and the history readers have the backup
-//! key, and must not read the Secrets. So the settings are encrypted once more, with a key from the
-//! cluster's seed, which only the operator and the recovery file have.
+//! The settings travel to the backup bucket inside the [client list](crate::client_list), the
+//! operator's record of who may call the API. So no revision of that list has a client without the
+//! rules of its topics, such as the rule that a topic stores only hashes of its events.
+//!
+//! The bucket is encrypted with the backup key. But the archiver and the history readers, the pods
+//! that write and read records there, have that key, and must not read the Secrets. So the settings
+//! are encrypted once more, with a key from the cluster's seed. That is a random secret which only
+//! the operator has, and the recovery file that a person keeps for a restore.
 //!
 //! The cipher is AES-256-GCM-SIV with a fixed nonce. Equal settings thus give equal bytes, and the
 //! list gets a new revision only if something has changed. That is also all that the fixed nonce
@@ -22,7 +26,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredSettings {
-    /// The [portable](crate::safeguards::Resolved::portable) spec, without one-time requests.
+    /// The [portable](crate::safeguards::Resolved::portable) spec, which means the same in a new
+    /// CretoCluster, without one-time requests such as `spec.bootstrap`.
     pub spec: CretoClusterSpec,
     /// The Secrets.
     pub secrets: Vec<Secret>,
@@ -36,6 +41,7 @@ fn key(seed: &[u8]) -> Result<LessSafeKey> {
     Ok(LessSafeKey::new(key))
 }
 
+/// Returns the fixed nonce. Unlike GCM, GCM-SIV stays secure when a nonce is repeated.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

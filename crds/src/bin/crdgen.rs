@@ -1,4 +1,7 @@
 //! Writes the generated YAML of the API, or checks that what is committed is fresh.
+//!
+//! The files are the CustomResourceDefinitions, their copies in the Helm charts, and the reference
+//! page of the conditions. `make crds` runs this program to write them.
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;

@@ -1,6 +1,10 @@
 //! The `type` of each condition in a CretoCluster's status. Each needs a row in [`super::RULES`].
 //!
 //! A comment says what the status True means, unless it names another status.
+//!
+//! The chain is the ledger that the validators (voting nodes) replicate, and a payload is a
+//! client's write to it. Clients reach it through gateway pods. The bucket holds its backups. The
+//! module `table` says how serious each condition is, and what to do about it.
 
 /// The chain accepts payloads.
 pub const READY: &str = "Ready";
@@ -10,7 +14,8 @@ pub const QUORUM: &str = "QuorumAvailable";
 pub const PROGRESSING: &str = "Progressing";
 /// Something is not as it should be.
 pub const DEGRADED: &str = "Degraded";
-/// Genesis, admin key and the nodes' keys fit together.
+/// The genesis (the chain's founding document), the admin key that signs it, and the nodes' keys
+/// fit together.
 pub const KEYS: &str = "KeysValid";
 /// The chain holds proof that a validator broke the protocol.
 pub const BYZANTINE: &str = "ByzantineSuspected";
@@ -32,9 +37,9 @@ pub const PAUSED: &str = "Paused";
 pub const BACKUP: &str = "BackupHealthy";
 /// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
 pub const ARCHIVING: &str = "ContinuousArchiving";
-/// All witnesses cosigned a recent anchor.
+/// All witnesses, which are outside servers, cosigned a recent anchor (a hash of the chain).
 pub const WITNESSED: &str = "Witnessed";
-/// A reader serves the records in the bucket.
+/// A history reader, a pod behind the gateway, serves the records in the bucket.
 pub const HISTORY: &str = "HistoryAvailable";
 /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
 pub const PRUNING: &str = "PruningBlocked";
@@ -42,7 +47,8 @@ pub const PRUNING: &str = "PruningBlocked";
 pub const CREDENTIALS: &str = "CredentialsApplied";
 /// The gateway's certificate is in force, and not about to expire.
 pub const CERTIFICATE: &str = "CertificateValid";
-/// The last recovery file has the current spec and Secrets.
+/// The last recovery file, which a person keeps outside of Kubernetes, has the bucket's current
+/// address, credentials and keys.
 pub const RECOVERY_FILE: &str = "RecoveryFileCurrent";
 /// No node lacks the space for its search index.
 pub const SEARCH: &str = "SearchAvailable";
@@ -64,7 +70,8 @@ pub const TOKENS: &str = "TokensCurrent";
 pub const SUPERSEDED: &str = "Superseded";
 /// False while the gateway ignores a part of `spec.api.queries`.
 pub const QUERIES: &str = "QueriesValid";
-/// False while a gateway refuses clear text in a topic whose newest entry was a digest.
+/// False while a gateway refuses clear text in a topic whose newest entry was a digest. That
+/// suggests that the topic has lost its rule `digestOnly`, which stores only hashes of events.
 pub const DIGESTS: &str = "DigestsOnly";
 /// False while the API server rejects a request that a retry will not get through.
 pub const ADMITTED: &str = "Admitted";

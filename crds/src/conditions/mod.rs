@@ -2,6 +2,14 @@
 //!
 //! Invariant: a condition exists only if it has a row in [`RULES`]. The operator derives `Degraded`
 //! and `ConfigWarning` from that table, the plugin its status page, and `crdgen` the reference.
+//!
+//! The plugin is `kubectl creto`, and `crdgen` is the program that generates the CRDs. All three
+//! rate a condition in the same steps:
+//!
+//! 1. If it has its rule's healthy status, it is no problem.
+//! 2. If the rule lists its reason as an exception, it has the severity of that exception.
+//! 3. Until the rule's deadline, counted from `lastTransitionTime`, its severity is `Progress`.
+//! 4. After that it has the rule's severity. With a deadline of 0, it has that at once.
 
 pub mod kind;
 mod reference;
@@ -16,7 +24,8 @@ use crate::CretoClusterStatus;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
 use serde::Serialize;
 
-/// The reason of several conditions while no recovery file has a generated backup key.
+/// The reason of several conditions while a generated backup key exists only in its Secret: no
+/// recovery file, the copy that a person keeps outside of Kubernetes, has it yet.
 pub const KEY_NOT_SAVED: &str = "KeyNotSaved";
 
 /// How serious a condition is. The most serious one sorts first.
@@ -72,6 +81,10 @@ impl Rule {
     }
 
     /// Returns true if the time that `condition` spends in this state counts towards the deadline.
+    ///
+    /// The operator restarts the deadline when this turns true. A condition that was False for a
+    /// harmless reason, such as hibernation, would otherwise be overdue as soon as its reason
+    /// changes.
     #[must_use]
     pub fn is_timed(&self, condition: &Condition) -> bool {
         // A reason is excused if it is listed as no problem, or as less serious than a warning.
@@ -88,6 +101,7 @@ impl Rule {
             return None;
         }
 
+        // A transition time in the future, from another clock, counts as now.
         let minutes = now.duration_since(condition.last_transition_time.0).as_mins().max(0);
         let is_overdue = minutes >= self.deadline_minutes;
         let severity = if is_overdue { self.severity } else { Severity::Progress };

@@ -1,4 +1,7 @@
 //! Renders `docs/reference/conditions.md` from the table of conditions, for `crdgen`.
+//!
+//! `crdgen` is the program behind `make crds`. The page is a fixed introduction, followed by one
+//! Markdown table row for each rule.
 
 use super::{RULES, Rule};
 
@@ -26,6 +29,8 @@ it is Unknown. `kubectl creto status` lists every problem with its next step, an
 |---|---|---|---|---|---|
 ";
 
+/// Returns the table row of `rule`. A deadline is the time for which a problem is expected to pass
+/// by itself, and 0 means that there is none.
 fn row(rule: &Rule) -> String {
     let Rule { kind, meaning, healthy, severity, advice, .. } = rule;
     let deadline = match rule.deadline_minutes {

@@ -1,4 +1,8 @@
 //! The reasons of the condition `Admitted`: why the API server rejects a request for good.
+//!
+//! When one of its requests is rejected in a way that no retry overcomes, the operator sets
+//! `Admitted` to False on the CretoCluster or CretoBackup. This module classifies the API server's
+//! message for that, and reads the rejection back from the condition.
 
 use super::kind::ADMITTED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

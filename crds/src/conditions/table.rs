@@ -2,6 +2,19 @@
 //!
 //! The operator and the plugin evaluate a status by it, and its strings are published in
 //! `docs/reference/conditions.md`.
+//!
+//! A condition is a problem while its status is not `healthy`. For `deadline_minutes` after its
+//! last transition the problem is expected to pass, and then it has `severity`; 0 means at once. A
+//! reason in `exceptions` has its own severity from the start, where `None` means no problem.
+//! `NAME` in a command stands for the cluster.
+//!
+//! These reasons recur in the exceptions:
+//!
+//! - `NotBorn`: the chain has not been bootstrapped yet.
+//! - `NotRunning`: what the condition describes is not meant to run now.
+//! - `NotAsked`: the spec does not request the feature.
+//! - `Hibernating` and `Hibernated`: `spec.hibernate` is stopping, or has stopped, all pods.
+//! - `Standby`: the cluster has no chain on purpose, and waits for a restore from another region.
 
 use super::{
     Rule,
@@ -9,8 +22,8 @@ use super::{
     kind,
 };
 
-/// All conditions. A cause comes before its effects, and a specific condition before the general
-/// ones that repeat it.
+/// All conditions. Problems of equal severity are reported in this order, so a cause comes before
+/// its effects, and a specific condition before the general ones that repeat it.
 pub const RULES: &[Rule] = &[
     Rule {
         kind: kind::HOSTS,

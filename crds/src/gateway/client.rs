@@ -1,5 +1,10 @@
 //! The schema of `spec.api.clients`: callers of the gateway, for each of which the operator issues
 //! a token in a Secret.
+//!
+//! The gateway is the ledger's HTTP API, and a topic is a named stream of the ledger's entries. The
+//! role `submit` writes entries, `read` reads them, `extract` downloads proof of a topic's entries
+//! for an audit, and `monitor` collects the chain's hashes. Topics that begin with `creto.` are
+//! reserved for the ledger's own entries, such as its record of accesses.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -9,7 +14,8 @@ use std::collections::BTreeMap;
 /// A caller of the gateway.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-// An older operator, plugin or CRD drops `topicPrefixes`. With `topics`, that grants less, not all.
+// An older operator, plugin or CRD drops `topicPrefixes`. A client without `topics` would then get
+// all topics. The first rule requires `topics` too, so that such a client gets less instead.
 #[x_kube(validation = Rule::new("has(self.topicPrefixes) ? has(self.topics) : \
     (!has(self.topics) || self.topics.size() > 0)")
     .message("spec.api.clients[].topicPrefixes needs topics, which may then be []; without \

@@ -1,5 +1,11 @@
 //! The schema of `spec.api.intake`. The intake is the gateway's endpoint for log shippers, and
 //! these are its rules for each topic (a named stream of entries) and each sender.
+//!
+//! A log shipper is an agent such as Fluent Bit, which posts events in batches. The gateway stores
+//! each event as an entry, with its sender (the authenticated caller) and its subject (what it is
+//! about). For searches, it finds the actor, action, outcome and time in an event by a topic's
+//! pointers, or by a profile, which describes the events of one kind of source. A decision is one
+//! round of consensus, which orders all writes that wait.
 
 use crate::gateway::EnvKey;
 use kube::KubeSchema;
@@ -93,7 +99,8 @@ pub struct IntakeSender {
 }
 
 impl IntakeTopic {
-    /// Returns the names and pointers of the fields that have a rule.
+    /// Returns the name and the JSON Pointer of each of actor, action, outcome and time that this
+    /// topic locates in its events.
     pub fn fields(&self) -> impl Iterator<Item = (&'static str, &str)> {
         [
             ("actor", &self.actor),

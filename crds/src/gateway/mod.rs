@@ -1,6 +1,12 @@
 //! The schema of `spec.api`: the gateway, the pods through which clients reach the chain.
 //!
 //! Most absent fields get their defaults from [`crate::safeguards::resolve`], not from the schema.
+//!
+//! The chain is the ledger that the nodes replicate. The gateway authenticates clients, and
+//! compares the responses of several nodes, because any one may lie. It is unrelated to a Gateway
+//! of the Kubernetes Gateway API, which only `Route` and `ParentRef` refer to. A topic is a named
+//! stream of entries, a shipper is an agent that sends logs, and the intake is the endpoint for
+//! shippers.
 
 pub(crate) mod client;
 pub(crate) mod intake;
@@ -159,6 +165,7 @@ fn access_record_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     })
 }
 
+/// Deserializes `accessRecord`, and takes false, which an unquoted `off` becomes, for `Off`.
 fn access_record<'de, D: Deserializer<'de>>(input: D) -> Result<Option<AccessRecord>, D::Error> {
     match Value::deserialize(input)? {
         Value::Bool(false) => Ok(Some(AccessRecord::Off)),
@@ -379,7 +386,8 @@ pub struct GatewayTls {
 }
 
 impl GatewayTls {
-    /// Returns the name of the Secret with the certificate.
+    /// Returns the name of the Secret with the certificate: the one in the spec, or else the one in
+    /// which the operator generates it.
     #[must_use]
     pub fn secret(&self, cluster: &str) -> String {
         self.secret_name.clone().unwrap_or_else(|| format!("{cluster}-api-tls"))

@@ -1,8 +1,16 @@
 //! Turns the spec that a user wrote into the one that is in effect. The operator and the plugin
 //! call [`resolve`] before they act on a spec.
 //!
-//! Safeguards are the protections that the status records as in force. The fence makes a gateway
-//! refuse writes once a restored chain continues this one.
+//! Safeguards are the protections that the status records as in force, such as encrypted backups.
+//! They keep a later spec from giving one up by leaving a field out. A spec has three forms:
+//!
+//! 1. The written spec, in which an absent field means the default.
+//! 2. The portable spec, which also states what only the safeguards remember.
+//! 3. The effective spec, which has all defaults filled in. There an absent field means off.
+//!
+//! The gateway is the ledger's HTTP API, and its access record stores each read in the ledger. The
+//! fence makes a gateway refuse writes once a restored chain continues this one. A recovery file is
+//! the copy of the keys that a person saves outside of Kubernetes.
 
 use super::{
     BackupEncryption, Omission, Safeguards, backup_key::name_generated_key, omissions, upgrade,
@@ -12,6 +20,7 @@ use kube::ResourceExt;
 
 /// The topic that the default clients write and read.
 pub const DEFAULT_TOPIC: &str = "audit";
+/// The topic (named stream of entries) in which the gateway records reads and refusals.
 const ACCESS_RECORD_TOPIC: &str = "creto.access";
 const DEFAULT_SCHEDULE: &str = "0 2 * * *";
 /// The only entry of a client's `topics` that grants all topics.
@@ -41,10 +50,12 @@ pub struct Resolved {
 pub fn resolve(cluster: &CretoCluster) -> Resolved {
     let mut safeguards = in_force(cluster);
     let omissions = omissions::find(&cluster.spec, &safeguards);
-    // Only `find` needs this mark. The safeguards that are returned become the missing record.
+    // This mark says that the cluster adopts a chain whose safeguards were never recorded. Only
+    // `find` needs it, because the safeguards that are returned become the missing record.
     safeguards.is_unrecorded = false;
 
-    // Once the spec has stated a setting, leaving it out again gives the default.
+    // An undecided setting is one that an upgrade has left off, against today's default. It is
+    // forgotten once the spec states it, so leaving it out again gives the default.
     safeguards.undecided.retain(|setting| setting.is_unstated(&cluster.spec));
     let mut portable = with_kept_settings(&cluster.spec, &safeguards);
     let generated_key =
@@ -58,8 +69,9 @@ pub fn resolve(cluster: &CretoCluster) -> Resolved {
         safeguards.backups = portable.backup.as_ref().map(encryption);
     }
 
-    // A new ledger refuses writes while its key is pending, but an open one never closes again.
-    // With several owners it never refuses, because the others' nodes accept writes anyway.
+    // A new ledger refuses writes while its key is pending, but an open one never closes again. If
+    // several owners (organizations) share the chain, it never refuses, because the others' nodes
+    // accept writes anyway.
     let has_several_owners = portable.owners().is_some();
     if !key_is_pending || has_several_owners {
         safeguards.accepts_writes = true;
@@ -102,7 +114,8 @@ impl CretoClusterSpec {
     }
 }
 
-/// Returns the recorded safeguards. A running ledger without a record has just been upgraded.
+/// Returns the recorded safeguards. A running ledger without a record has just been upgraded from
+/// an operator that kept none, so they are inferred from its spec and status.
 fn in_force(cluster: &CretoCluster) -> Safeguards {
     let Some(status) = &cluster.status else {
         return Safeguards::default();
@@ -153,6 +166,7 @@ fn gateway_with_defaults(mut api: Gateway) -> Gateway {
         }
     }
 
+    // TLS is off only with `generate: false` and no Secret.
     let tls = api.tls.take().unwrap_or_default();
     let has_certificate = tls.secret_name.is_some() || tls.generate != Some(false);
     api.tls = if has_certificate { Some(tls) } else { None };
@@ -187,7 +201,9 @@ fn apply_backup_defaults(backup: &mut Backup, needs_history: bool) {
     backup.continuous = Some(continuous);
 }
 
-/// Returns the clients of a gateway whose spec names no callers.
+/// Returns the clients of a gateway whose spec names no callers: one for a log shipper that writes
+/// events, one for an auditor who reads them, and one for a monitor that collects the chain's
+/// hashes.
 #[must_use]
 pub fn default_clients() -> Vec<ApiClient> {
     let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();

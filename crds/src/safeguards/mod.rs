@@ -5,13 +5,15 @@
 //! schema, because the API server would store them, and "absent" could no longer be told from
 //! "stated".
 //!
-//! Defaults alone cannot protect a running ledger: nothing says which topic was `digestOnly` once
-//! that line is gone. So the operator records what is in force as [`Safeguards`], in the status
-//! and on the ConfigMap with the chain's genesis, which can outlive the resource. The record serves
-//! three rules:
+//! Defaults alone cannot protect a running ledger. For example, `digestOnly` makes a topic store
+//! only hashes of its events, and nothing says which topic had it once that line is gone. So the
+//! operator records what is in force as [`Safeguards`], in the status and on the ConfigMap with the
+//! chain's genesis (its founding document), which can outlive the resource. The record serves three
+//! rules:
 //!
 //! 1. A field that protects the ledger may be changed, but not left out; see [`Omission`].
-//! 2. A generated backup key is not used before a recovery file has it.
+//! 2. A generated backup key is not used before a person has saved it outside of Kubernetes, in a
+//!    recovery file.
 //! 3. An upgrade keeps each setting whose new default would do harm; see [`Undecided`].
 
 mod backup_key;

@@ -2,6 +2,13 @@
 //!
 //! The API server refuses such an edit by [`rules`]. A resource that is deleted and created again
 //! adopts its volumes without any edit, so the operator checks the same with [`find`].
+//!
+//! Each check thus exists twice, in CEL and in Rust. The CEL compares the old spec with the new
+//! one. The Rust has no old spec, so `record` notes the protecting fields in the safeguards, a
+//! record that the operator keeps with the chain, and `find` compares the next spec with that.
+//!
+//! Most fields concern the gateway, the ledger's HTTP API. Its clients have access to topics, which
+//! are named streams of entries, and a client without `topics` has access to all of them.
 
 use super::{ProtectedField, Safeguards, Undecided};
 use crate::{CretoClusterSpec, Gateway, IntakeTopic, ServiceType};
@@ -21,6 +28,7 @@ pub enum Omission {
     Unrecorded(Undecided),
 }
 
+/// The CEL test that the stored resource already has a chain.
 const IS_BOOTSTRAPPED: &str =
     "has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped";
 const CLIENT_TOPICS: &str = "leaving out topics of a client in spec.api.clients would grant it all \
@@ -88,10 +96,13 @@ impl ProtectedField {
                 api.service.kind == ServiceType::LoadBalancer
                     && !api.service.load_balancer_source_ranges.is_empty()
             }),
+            // Backups protect the ledger unless both their schedule and the archiver, which copies
+            // new records continuously, are off.
             Self::Backup => backup.is_some_and(|backup| {
                 let archiver = backup.continuous.as_ref();
                 !backup.suspend || archiver.is_none_or(|archiver| archiver.disabled != Some(true))
             }),
+            // Only a key that the user provides is recorded, and not a generated one.
             Self::EncryptionSecret => backup.is_some_and(|backup| {
                 backup.destination.encryption_secret.is_some() && backup.generate_key != Some(true)
             }),
@@ -172,7 +183,8 @@ impl ProtectedField {
     }
 }
 
-/// Records the protecting fields of `spec`, which resolves to `effective`.
+/// Records the protecting fields of `spec`. `effective` is that spec with its defaults, in which a
+/// client with all topics has no `topics`.
 pub(super) fn record(
     spec: &CretoClusterSpec,
     effective: &CretoClusterSpec,
@@ -202,6 +214,8 @@ pub(super) fn find(spec: &CretoClusterSpec, safeguards: &Safeguards) -> Vec<Omis
         }
     }
     omissions.extend(missing_digest_rules(spec, &safeguards.digest_topics));
+    // The cluster adopts a chain without a record, so nothing tells what its clients expect. The
+    // spec then has to state whether it wants a gateway, tokens, TLS and encrypted backups.
     if safeguards.is_unrecorded {
         let unstated = Undecided::ACCESS.into_iter().filter(|setting| setting.is_unstated(spec));
         omissions.extend(unstated.map(Omission::Unrecorded));
@@ -210,6 +224,7 @@ pub(super) fn find(spec: &CretoClusterSpec, safeguards: &Safeguards) -> Vec<Omis
 }
 
 /// Returns an omission for each of the `digest_topics` whose `digestOnly` is not stated in `spec`.
+/// An explicit false is a decision, and no omission.
 #[must_use]
 pub fn missing_digest_rules(spec: &CretoClusterSpec, digest_topics: &[String]) -> Vec<Omission> {
     let is_stated = |name: &String| {
@@ -275,7 +290,8 @@ fn transition(is_refused: &str, message: &str) -> Rule {
     Rule::new(format!("!({has_ledger} && {is_refused})")).message(message)
 }
 
-/// Returns a CEL expression that tests a field of the spec, and each of its parents.
+/// Returns a CEL expression that tests that a field of the spec is present. Each of its parents is
+/// tested first, because `has` fails below an absent one. `root` is `self` or `oldSelf`.
 fn has(root: &str, path: &str) -> String {
     let mut field = format!("{root}.spec");
     let tests = path.split('.').map(|name| {

@@ -2,6 +2,17 @@
 //!
 //! Where today's default would harm a running ledger, the setting is [`Undecided`]: it stays off
 //! until the spec states it.
+//!
+//! For example, requiring tokens would cut off every client that has none. The steps are:
+//!
+//! 1. `safeguards` lists the undecided settings once, for a ledger whose status has no safeguards
+//!    yet. Safeguards are the operator's record of the protections that are in force.
+//! 2. Each time the spec is resolved, `opt_out` turns these settings off in a copy of it.
+//! 3. The status shows the `advice` for each, until `is_unstated` is false and the setting is
+//!    dropped from the list.
+//!
+//! The gateway is the ledger's HTTP API. Nodes prune when they delete their oldest records. A
+//! recovery file is the copy of the spec and the keys that a person saves for a restore.
 
 use super::{BackupEncryption, Safeguards, Undecided, backup_key::name_generated_key};
 use crate::{
@@ -54,6 +65,7 @@ impl Undecided {
     #[must_use]
     pub fn is_unstated(self, spec: &CretoClusterSpec) -> bool {
         let api = spec.api.clone().unwrap_or_default();
+        // A chain that several owners (organizations) share never has a gateway.
         let may_have_gateway = spec.owners().is_none() && api.disabled != Some(true);
         let backup = spec.backup.as_ref();
         match self {
@@ -97,6 +109,7 @@ impl Undecided {
             (Self::Pruning, _) => {
                 spec.storage.records.get_or_insert_default().require_archived = Some(false);
             }
+            // Without a gateway or without backups, their settings are off already.
             _ => {}
         }
     }
@@ -142,7 +155,8 @@ pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) ->
     }
 
     // By today's default, nodes prune only records that a backup has. That was already so only on
-    // chains with backups whose genesis notes the version of its nodes. Others keep pruning freely.
+    // chains with backups whose genesis (founding document) notes the version of its nodes, which
+    // `bootstrap_version` shows. Others keep pruning freely.
     if backup.is_none() || status.bootstrap_version.is_none() {
         undecided.push(Undecided::Pruning);
     }
@@ -152,7 +166,9 @@ pub(super) fn safeguards(cluster: &CretoCluster, status: &CretoClusterStatus) ->
         .any(|condition| condition.type_ == kind::RECOVERY_FILE && condition.status == "True");
     let encryption =
         if is_encrypted { BackupEncryption::Encrypted } else { BackupEncryption::Unencrypted };
-    // A recovery file that is current has the present destination.
+    // The digests of an old recovery file have none for the destination, so the file would now seem
+    // outdated. A file that is current has the present destination, so that one's digest is
+    // recorded in its place.
     let saved_destination =
         if has_current_file { backup.as_ref().map(destination_digest) } else { None };
 

@@ -1,8 +1,12 @@
 //! Derives the condition Admitted: the first request that the API server rejects permanently, such
 //! as a pod that exceeds a quota or violates an admission policy.
 //!
-//! The condition is present only while it is False. A reconcile first reports rejections that
-//! concern the validators and the gateway, and otherwise those of the components, such as backups.
+//! The condition is present only while it is False. A reconcile has two parts, and each may set it:
+//!
+//! 1. The chain's part covers the validators (the ledger's nodes) and the gateway in front of them.
+//!    It reports the result of `of_chain`.
+//! 2. The components' part covers the rest, such as backups and certificates. It reports the first
+//!    of its `Rejections`, unless the chain's part has set the condition.
 
 use super::{
     archiving::{archive::replica_failure, backups},
@@ -42,6 +46,8 @@ pub(super) fn report(
 /// Returns the rejection of the validators' pods, unless it concerns an earlier template or the
 /// cluster should have no pods.
 pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
+    // A terminal error keeps the operator from applying the spec. A pending StatefulSet has not
+    // seen the newest template. Hibernation stops all pods on purpose.
     let is_current = assessment.terminal_error().is_none()
         && !assessment.stateful_set_pending
         && assessment.hibernation.is_none();
@@ -52,6 +58,9 @@ pub(super) fn of_pods(assessment: &Assessment) -> Option<Rejection> {
 }
 
 /// Returns the first rejection that concerns the validators or the gateway.
+///
+/// It looks at the operator's own writes, the validators' pods, the requests that create or restore
+/// the chain, and the gateway's pods, in that order.
 pub(super) fn of_chain(assessment: &Assessment, applied: &ApplyResult) -> Option<Rejection> {
     let mut step_failures = applied.errors.iter().map(|error| Failure::from(error.as_ref()));
     step_failures
@@ -61,8 +70,8 @@ pub(super) fn of_chain(assessment: &Assessment, applied: &ApplyResult) -> Option
         .or_else(|| assessment.unready.as_ref()?.rejection.clone())
 }
 
-/// The rejection that each check of the components has found. It is kept until that check is due
-/// again.
+/// The rejection that each check of the components has found. A check does not run in every
+/// reconcile, so its result is kept until it is due again.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rejections {
     search: Option<Rejection>,
@@ -80,7 +89,8 @@ impl Rejections {
             failures.find_map(|error| Failure::of_error(error).rejection())
         };
 
-        // A Job searches the bucket for an earlier ledger of this cluster.
+        // A Job searches the bucket for an earlier ledger of this cluster. There is none to examine
+        // if it was not read in this reconcile, the read failed, or it does not exist.
         self.search = rejection_of(&[Component::LedgerSearch]).or_else(|| {
             let job = snapshot.search.as_ref()?.as_ref().ok()?.as_ref()?;
             // What kept the Job's pod from starting matters only until the Job has ended.
@@ -91,11 +101,15 @@ impl Rejections {
             self.credentials = rejection_of(&[Component::Certificate, Component::Clients]);
         }
 
+        // These are the CronJob that requests backups, the Secret with all backup keys, and the
+        // objects of each unfinished CretoBackup.
         if snapshot.due.backups {
             self.backups = rejection_of(&[Component::Schedule, Component::KeyRing])
                 .or_else(|| snapshot.backups().ok()?.iter().find_map(backups::rejection));
         }
 
+        // The archiver uploads new records to the bucket, and the history reader serves old ones
+        // from it. Both are Deployments, which exist only with `spec.backup.continuous`.
         if cluster.continuous().is_none() {
             self.archive = None;
         } else if snapshot.due.archive {

@@ -8,6 +8,11 @@
 //! A standby is a cluster without a chain that waits to be restored from a replica of another
 //! cluster's bucket. A successor is a chain that was restored from this cluster's backups, and the
 //! fence makes the gateways refuse writes once there is one.
+//!
+//! The functions share these arguments. `cluster` has the spec and the previous status. `snapshot`
+//! has what this reconcile has read, and in `due` which checks it ran. `outcome` has the findings
+//! and errors of the components' plan and writes. `status` is the new status, which already has the
+//! chain's part.
 
 use super::{
     admission::{self, Rejections},
@@ -58,16 +63,17 @@ pub(crate) struct CheckResults {
     rejections: Rejections,
     /// The digest of the Secrets of the last archiver that has reported a sequence.
     archiver_inputs: Option<String>,
-    /// Whether that digest is current, so that the bucket has the current client list.
+    /// Whether that digest is current, so that the bucket has the current client list, the record
+    /// of who may call the API. Hibernation waits for that before it stops the pods.
     pub(crate) has_current_archiver: bool,
     /// Whether all gateways that report refuse writes.
     is_fenced: bool,
     /// Why the fence would not notice a successor.
     search_problem: Option<Finding>,
-    /// Whether a chain that is not stopped has a successor.
+    /// Whether the chain has a successor, and its pods are not stopped. A metric exports it.
     pub(crate) is_superseded: bool,
-    /// On a standby: when the replica's newest record was archived, in Unix seconds or 0, and the
-    /// age that it may reach.
+    /// On a standby, for the metrics: when the replica's newest record was archived, in Unix
+    /// seconds or 0 if it has none, and the age in seconds that it may reach.
     pub(crate) replica: Option<(i64, i64)>,
 }
 
@@ -88,6 +94,7 @@ pub(crate) fn derive(
 
     if due.credentials {
         credentials::derive(cluster, snapshot, outcome, status);
+        // This reads the condition RecoveryFileCurrent, which the call above has just set.
         safeguards::note_key(cluster, outcome, status);
     }
 
@@ -139,14 +146,15 @@ fn update_archiving(
         && outcome.error(Component::Archiver).or(outcome.error(Component::History)).is_none()
     {
         // Archiving is off, and its pods were removed without an error. Only now does the bucket's
-        // name leave the status, because that name makes the next reconcile retry the removal.
+        // name leave the status, because that name makes the next reconcile retry the removal. The
+        // list of destinations stays, because a later archiver may have to copy their records.
         status.archive = status.archive.take().and_then(destinations::remembered);
     }
 }
 
-/// Records whether an archiver that has read the current Secrets has reported a sequence. That
-/// proves that the bucket has the current list of clients, because an archiver stores the list
-/// before any record.
+/// Records whether an archiver that has read the current Secrets has reported a sequence, the
+/// number of its last uploaded record. That proves that the bucket has the current list of clients,
+/// because the list is one of those Secrets, and an archiver stores it before any record.
 ///
 /// It assumes that `last.lag` is from this reconcile, and so counts only pods with those Secrets.
 fn confirm_current_archiver(outcome: &Outcome<'_>, last: &mut CheckResults) {
@@ -176,6 +184,8 @@ fn update_backups(
     if due.backups {
         match backup_health(cluster, snapshot, outcome) {
             Ok(health) => {
+                // Nodes delete old records only up to the watermark, which the operator sends to
+                // tell them how far verified backups reach.
                 last.pruning = pruning::finding(
                     cluster,
                     outcome.error(Component::Watermark),
@@ -193,6 +203,7 @@ fn update_backups(
         }
     }
     if let Some(health) = last.health.clone() {
+        // Backups also count as unhealthy while no person has saved their generated key.
         let finding = safeguards::with_unsaved_key(health.finding, status);
         set(status, condition::BACKUP, finding, now);
         set(status, condition::PRUNING, last.pruning.clone(), now);
@@ -213,6 +224,7 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
         ensure!(is_permanent || !problems.is_empty(), "{error:#}");
         problems.push(error.to_string());
     }
+    // The key ring is the Secret with every backup key that was ever used.
     problems.extend(outcome.error(Component::KeyRing));
     problems
         .extend(snapshot.backups()?.iter().filter_map(rejection).map(|rejected| rejected.message));
@@ -241,11 +253,20 @@ fn backup_health(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) 
         snapshot.backups()?,
         snapshot.now,
     );
+    // `without` turns the condition False, and names the problems in its message.
     Ok(if problems.is_empty() { health } else { health.without(&problems) })
 }
 
 /// Updates the condition that says whether the backup destination holds an earlier ledger of this
-/// cluster.
+/// cluster. A Job searches for one, so that a recreated cluster can wait for a restore instead of
+/// starting an empty chain.
+///
+/// The search is in one of these phases:
+///
+/// - `Suspended`: the cluster is paused or refuses clients, so the condition stays as it is.
+/// - `NotNeeded`: the cluster was restored, for example, so the condition is removed.
+/// - `Done`: this destination was found to hold no other ledger.
+/// - `VersionUnknown` or `Searching`: the Job has yet to start, runs, or has just given a result.
 fn earlier_ledger(
     cluster: &Cluster,
     outcome: &Outcome<'_>,

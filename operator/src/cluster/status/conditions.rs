@@ -1,6 +1,9 @@
 //! Reads and updates the list of conditions in a status, and picks the summary sentence from it.
 //!
 //! As Kubernetes expects, `lastTransitionTime` changes only when the status of a condition does.
+//!
+//! A finding is a condition that a reconcile has derived, still without its time and generation.
+//! The summary sentence is the column STATUS of `kubectl get -o wide`.
 
 use super::{
     cut,
@@ -17,7 +20,8 @@ pub(super) const MAX_MESSAGE: usize = 2000;
 /// The summary sentence is truncated to this many characters.
 pub(super) const MAX_SENTENCE: usize = 300;
 
-/// Turns `findings` into conditions, and appends those of `before` that no finding replaces.
+/// Turns `findings` into conditions, and appends those of `before`, the previous conditions, that
+/// no finding replaces.
 pub(super) fn conditions(
     before: &[Condition],
     findings: Vec<Finding>,
@@ -36,7 +40,8 @@ pub(super) fn conditions(
         })
         .collect();
 
-    // Drop the types that this operator does not know: nothing would ever update them.
+    // Drop the types that have no rule in the table of conditions. This operator does not know
+    // them, so nothing would ever update them.
     let is_known = |old: &&Condition| rule(&old.type_).is_some();
     let kept: Vec<Condition> = before
         .iter()
@@ -74,6 +79,8 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
     let is = |kind: &str, status: &str| {
         find(conditions, kind).filter(|condition| condition.status == status)
     };
+    // A standby waits without a chain for a restore. It has no condition Ready, so Progressing
+    // describes it.
     let is_standby = |found: &&Condition| found.reason == Reason::Standby.as_str();
     let paused = is(condition::PAUSED, "True");
     let unready = is(condition::READY, "False").or_else(|| is(condition::READY, "Unknown"));

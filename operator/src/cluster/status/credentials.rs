@@ -4,6 +4,19 @@
 //! Most of these settings take effect in the gateway, the server in front of the validators that
 //! authenticates clients. A condition about the gateway is True only if every running gateway pod
 //! confirms it.
+//!
+//! Gateways load the hashes of the clients' tokens from files in Secrets. After a change of those,
+//! CredentialsApplied has these reasons:
+//!
+//! 1. Propagating (False), until every gateway has loaded the new files.
+//! 2. NotApplied (False), if that takes longer than `DEADLINE`.
+//! 3. WaitingForRule (False), if the files are loaded but leave out some new access. The operator
+//!    holds access back until every gateway pod has the rules that protect it, such as that a topic
+//!    stores only hashes of its events.
+//! 4. Applied (True).
+//!
+//! A named query is a stored search whose matches become metrics. A recovery file is the copy of
+//! the keys that a person saves outside of Kubernetes.
 
 use super::{Reason, archiving::recovery_file, condition, find, outcome::Outcome, set};
 use crate::{
@@ -29,7 +42,8 @@ const WAITING_FOR_RULE: &str = "WaitingForRule";
 
 /// Returns the inputs of the check, which is due whenever they change.
 ///
-/// They include the conditions, so that one that was not written is derived again.
+/// They include the conditions themselves. If the write of the status fails, the next reconcile
+/// thus sees other inputs, and derives the conditions again.
 pub(crate) fn inputs(cluster: &Cluster, status: &CretoClusterStatus) -> Value {
     let kinds = [
         condition::CREDENTIALS,
@@ -60,6 +74,8 @@ pub(super) fn derive(
         set(status, condition::HOSTS, hosts(lost), now);
         status.lost_nodes = lost.keys().cloned().collect();
     }
+    // The backup bucket may hold an earlier ledger to restore. No credentials are generated
+    // meanwhile, so there is nothing to report.
     if cluster.awaits_destination() {
         return;
     }
@@ -74,14 +90,18 @@ pub(super) fn derive(
     let loaded = check_deadline(gateways.credentials(sources, hashes), status, now);
     let loaded = match (loaded, waiting) {
         (("True", ..), Some(waiting)) => ("False", WAITING_FOR_RULE, waiting.clone()),
-        // A revocation that is still on its way matters more.
+        // The gateways have not confirmed the files, so a revocation may still be on its way. That
+        // matters more than access that waits, which is only appended to the message.
         ((status, reason, message), Some(waiting)) => {
             (status, reason, format!("{message}; {waiting}"))
         }
         (loaded, None) => loaded,
     };
+    // A cluster whose callers have no credentials has no such condition.
     let credentials = failure(Component::Clients).or(cluster.authenticates().then_some(loaded));
 
+    // Nodes delete no old records while this condition says that the generated backup key is not
+    // saved, so a failed check must keep that reason.
     let recovery = recovery_file::check(cluster, snapshot, outcome).unwrap_or_else(|error| {
         let reason = if cluster.has_unsaved_key() { KEY_NOT_SAVED } else { "ReconcileFailed" };
         Some(("Unknown", reason, format!("{error:#}")))
@@ -89,6 +109,8 @@ pub(super) fn derive(
 
     set(status, condition::CERTIFICATE, certificate, now);
     set_credentials(status, credentials, now);
+    // These two are present only as False: while a client uses a token that is being replaced, and
+    // while a gateway refuses clear text in a topic that has stored only hashes so far.
     set(status, condition::TOKENS, gateways.retiring_tokens(), now);
     set(status, condition::DIGESTS, gateways.clear_text(), now);
     set(status, condition::RECOVERY_FILE, recovery, now);
@@ -101,7 +123,8 @@ pub(super) fn derive(
     }
 }
 
-/// Returns the condition HostsAvailable. It is present only while it is False.
+/// Returns the condition HostsAvailable. It is present only while it is False. `lost` maps each
+/// Node that does not respond to the cluster's pods on it.
 fn hosts(lost: &LostHosts) -> Option<Finding> {
     let sentences = lost.iter().map(|(host, pods)| {
         format!(
@@ -115,8 +138,11 @@ fn hosts(lost: &LostHosts) -> Option<Finding> {
     (!lost.is_empty()).then_some(("False", Reason::HostLost.as_str(), message))
 }
 
-/// Sets the condition about credentials. A wait for a rule does not count towards the deadline of
-/// the change that follows it, although the condition is False during both.
+/// Sets the condition CredentialsApplied.
+///
+/// The deadline of a change counts from the transition time. A wait for a rule must not count
+/// towards the deadline of the change that follows it. The condition is False during both, so its
+/// time is reset here by hand.
 fn set_credentials(status: &mut CretoClusterStatus, finding: Option<Finding>, now: Timestamp) {
     let before = status.conditions.iter_mut().find(|found| found.type_ == condition::CREDENTIALS);
     if let Some(before) = before

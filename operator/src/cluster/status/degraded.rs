@@ -4,6 +4,11 @@
 //! ByzantineSuspected is True if the chain holds proof that a validator violated the consensus
 //! protocol. The chain tolerates `f` such validators, and `w` nodes include at least one honest
 //! one.
+//!
+//! Validators, also called members, are the nodes that vote. A record needs the votes of a quorum
+//! of `q`, and a validator participates if it follows the newest records. A sequence is a record's
+//! number, and the chain hash covers all records up to it. The `Assessment` has what the plan of
+//! this reconcile has found, and the `ApplyResult` what came of its steps.
 
 use super::{
     progressing::{changes, rollout},
@@ -23,7 +28,7 @@ use crate::{
 };
 
 /// If chain time, which dates the records, is further ahead of the validators' clocks than this,
-/// payloads begin to expire early.
+/// payloads (the clients' writes, each with an expiry time) begin to expire early.
 const TIME_AHEAD_MS: u64 = 15_000;
 
 /// Returns the condition ByzantineSuspected, given the names of the `suspected` validators.
@@ -64,6 +69,7 @@ pub(super) fn degraded(
     let finding =
         |status, reason, message| Finding { kind: condition::DEGRADED, status, reason, message };
 
+    // The operator refuses to act, because of an error that no retry fixes.
     if let Stage::Refused(error) = &assessment.stage {
         return finding("True", Reason::Refused(error.reason), error.message.clone());
     }
@@ -91,7 +97,8 @@ pub(super) fn degraded(
         return finding("True", Reason::OperatorClockOff, fault.clone());
     }
 
-    // Progressing is False for these reasons only if the change has stalled.
+    // Progressing is also False when there is nothing to do. With one of these reasons, False means
+    // that a change has stalled, which degrades the cluster.
     let may_stall = matches!(
         progressing.reason,
         Reason::VolumesTooSmall
@@ -132,6 +139,7 @@ fn consensus_problem(assessment: &Assessment) -> Option<(Reason, String)> {
         );
         return Some((Reason::MemberDissents, message));
     }
+    // A quorum is connected, but writes have waited too long for a decision.
     if let Some(message) = stalled(assessment) {
         return Some((Reason::ConsensusStalled, message));
     }
@@ -148,6 +156,10 @@ fn consensus_problem(assessment: &Assessment) -> Option<(Reason, String)> {
 }
 
 /// Returns the reason and message if a key, a name or a volume needs the attention of a person.
+///
+/// The admin key, which signs changes of the validators, may be lost. Someone else's object may
+/// have a name that the cluster needs. A volume claim may be deleted under its pod, or never be
+/// bound.
 fn resource_problem(assessment: &Assessment) -> Option<(Reason, String)> {
     if let Some(lost) =
         assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
@@ -181,6 +193,7 @@ fn blocked_change(assessment: &Assessment, applied: &ApplyResult) -> Option<(Rea
         return Some((reason, message));
     }
 
+    // The API server does not let the StatefulSet create pods.
     let failure = assessment.pods_refused.as_ref()?;
     Some((Reason::PodsRefused, failure.message.clone()))
 }

@@ -4,6 +4,11 @@
 //! The chain needs a quorum of its validators to finalize records. An owner is an organization that
 //! runs validators, and several can share one chain. The plan has already found the hosts and zones
 //! with too many validators; this module only reports them.
+//!
+//! The limit differs. A lost host or zone only makes validators absent, and `may_be_absent` of them
+//! are not needed for a quorum. An owner may also make its validators lie (be Byzantine), and the
+//! chain tolerates only `f` of those. The two numbers are equal, except for some sizes from
+//! protocol version 4 on: of six validators, two may be absent, but only one may lie.
 
 use super::reason::{Finding, Reason, condition};
 use crate::{
@@ -21,6 +26,8 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         message,
     };
 
+    // Validators are assessed only on a running chain. Otherwise the operator refuses to act after
+    // an error that no retry fixes, waits for a deletion, or has yet to create the chain.
     match &assessment.stage {
         Stage::Bootstrapped => {}
         Stage::Refused(error) => {
@@ -44,6 +51,8 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
         return finding("False", Reason::OwnerDominates, message);
     }
 
+    // Each item of these lists describes a host or zone with too many validators. Such a host takes
+    // precedence over a zone, and is reported at the end.
     if assessment.shared_hosts.is_empty() && !assessment.shared_zones.is_empty() {
         let message = format!(
             "{}: the loss of one zone takes the quorum; the chain tolerates {} absent validators, \
@@ -63,6 +72,8 @@ pub(super) fn failure_domains(cluster: &Cluster, assessment: &Assessment) -> Fin
                  have no zone label or the operator may not get nodes"
             }
         };
+        // Here a host or zone may have more validators than may lie. The chain survives its loss,
+        // but not its compromise: `w` validators are all that two quorums must have in common.
         let byzantine_caveat = if quorum.tolerates_extra_absence() {
             format!(
                 "; only {} may be Byzantine, so {} validators that are compromised or rolled back \

@@ -3,6 +3,11 @@
 //! A reconcile does this after it has derived the status of both the chain and the components, such
 //! as backups. The severity of each problem, which decides where it is repeated, is in
 //! [`cretoai_crds::conditions::RULES`].
+//!
+//! These three are the general conditions. For example, BackupHealthy turns False, its rule gives
+//! that the severity Degraded, and so Degraded becomes True with the same reason and message. A
+//! rule may have a deadline: a time after the condition's last transition in which a problem is
+//! expected to pass, and is not repeated.
 
 use super::{
     Reason, condition,
@@ -26,7 +31,8 @@ const STALL: [(&str, &str); 3] = [
     (condition::STALLED, "True"),
 ];
 
-/// Returns true if the gateways have yet to confirm the current credentials.
+/// Returns true if the gateways, the pods that serve clients, have yet to confirm that they have
+/// loaded the current tokens.
 #[must_use]
 pub fn awaits_credentials(status: &CretoClusterStatus) -> bool {
     find(&status.conditions, condition::CREDENTIALS).is_some_and(|found| found.status != "True")
@@ -49,9 +55,11 @@ fn has_reason(condition: &Condition, reasons: &[Reason]) -> bool {
 /// Returns true if `cause` should replace `general`, which reports only a symptom of it, or
 /// something less urgent.
 fn yields_to(general: &Condition, cause: &Condition) -> bool {
+    // Absent validators and an unready gateway are what a lost Kubernetes Node causes.
     let is_symptom = has_reason(general, &[Reason::MembersAbsent, Reason::GatewayNotReady]);
     let is_lost_host = cause.type_ == condition::HOSTS;
-    // These two reasons only ask for a decision in the spec.
+    // These two reasons only ask for a decision in the spec: about settings that an upgrade has
+    // left off, and about a chain without a gateway. Any other condition's problem matters more.
     let is_reminder = has_reason(general, &[Reason::Undecided, Reason::OpenAccess]);
     let is_another_condition = cause.type_ != general.type_;
 
@@ -59,7 +67,10 @@ fn yields_to(general: &Condition, cause: &Condition) -> bool {
 }
 
 /// Starts the deadline of a condition that had the same status for a harmless reason until now,
-/// such as hibernation.
+/// such as hibernation, which stops all pods on purpose.
+///
+/// Its transition time would otherwise be as old as the hibernation, and a cluster that resumes
+/// would be Degraded at once. `is_timed` is true for a problem to which a deadline applies.
 fn restart_deadlines(status: &mut CretoClusterStatus, before: &[Condition], now: Timestamp) {
     for condition in &mut status.conditions {
         let earlier = rule(&condition.type_).zip(find(before, &condition.type_));
@@ -100,6 +111,8 @@ pub(super) fn stall(
 pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, now: Timestamp) {
     restart_deadlines(status, &before.conditions, now);
 
+    // The loop changes the conditions, so it reads a copy. `problems` returns the most serious one
+    // first, so that one sets a general condition, and later ones find it taken.
     let causes = status.conditions.clone();
     let is_rolling = find(&causes, condition::PROGRESSING)
         .is_some_and(|progressing| has_reason(progressing, &[Reason::RollingOut]));

@@ -4,6 +4,9 @@
 //! nodes, of which at least one is honest. Such facts are the sequence (the number of the newest
 //! record), the epoch (the period of one set of validator keys), and the consensus view with its
 //! leader. A member's own entry shows what that member reports.
+//!
+//! A member is a validator, a node that votes. `Participation` has the members' reports from this
+//! reconcile, and in `agreement` the facts that enough of them share.
 
 use super::cut;
 use crate::cluster::members::{Candidate, Member, MemberState, Participation};
@@ -56,8 +59,8 @@ pub(super) fn update_agreed_facts(
     }
 }
 
-/// Returns the version of the image that all our nodes run. It is the median of their reports, so
-/// that no faulty node decides it.
+/// Returns the version of the image that all our nodes run, which are the pods of this
+/// CretoCluster. It is the median of their reports, so that no faulty node decides it.
 pub(super) fn image_version(participation: &Participation) -> Option<String> {
     let mut versions: Vec<&str> =
         participation.ours().filter_map(|member| member.version.as_deref()).collect();
@@ -66,10 +69,11 @@ pub(super) fn image_version(participation: &Participation) -> Option<String> {
 }
 
 /// Returns the last state of the old chain that a restored chain continues, given the `origin` in
-/// its genesis.
+/// its genesis (its founding document). Returns `None` if a number is out of range.
 pub(super) fn restored(origin: &Origin) -> Option<Restored> {
-    // The operator starts the new chain's time this much later, so that no payload of the old chain
-    // can execute again.
+    // A payload, a client's write, is valid for less than `REMEMBERED_MS`. The operator starts the
+    // new chain's time this much after the old one's last record, so that no payload of the old
+    // chain can execute again. Subtracting it gives the time of that record.
     let time_ms = i64::try_from(origin.time_ms.saturating_sub(REMEMBERED_MS)).ok()?;
     Some(Restored {
         chain_id: origin.chain_id.to_string(),
@@ -113,6 +117,8 @@ pub(super) fn member_status(
         role: member.state.as_str().to_string(),
         sequence,
         lag: head.zip(sequence).map(|(head, sequence)| head.saturating_sub(sequence).max(0)),
+        // A node that has joined backfills: it copies the older records from its peers. Its history
+        // is truncated if no peer supplied them.
         backfill_percent: member.history.backfill_percent.map(i32::from),
         first_sequence: member.history.first.and_then(|first| first.try_into().ok()),
         history_truncated: member.history.is_truncated.then_some(true),
@@ -137,8 +143,11 @@ fn key_since(before: Option<&MemberStatus>, key: Option<&str>, now: Timestamp) -
     same.and_then(|before| before.key_since.clone()).or(Some(Time(now)))
 }
 
-/// Copies the IDs and keys of the previous status, with their ages. A key that seemed new would not
-/// be rotated although a person has requested it.
+/// Copies the IDs and keys of the previous status, with their ages, for a reconcile that knows only
+/// outdated keys.
+///
+/// A requested rotation replaces the keys that are older than the request. If `keySince` were
+/// reset, a key would seem new, and would not be rotated although a person has requested it.
 pub(super) fn keep_keys(members: &mut [MemberStatus], before: &[MemberStatus]) {
     for member in members {
         let Some(known) = before.iter().find(|known| known.name == member.name) else { continue };
@@ -172,6 +181,7 @@ pub(super) fn candidate_status(
         first_sequence: None,
         history_truncated: None,
         version: candidate.version.as_deref().map(|version| cut(version, MAX_MEMBER_VERSION)),
+        // A candidate has a sequence only if it has responded in this reconcile.
         last_seen: match sequence {
             Some(_) => previously_seen.filter(is_fresh).or(Some(Time(now))),
             None => previously_seen,

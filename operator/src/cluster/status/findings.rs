@@ -3,6 +3,9 @@
 //! A [`Finding`] is a condition without its transition time. Most have a module of their own. This
 //! one calls them in order, because some build on others: Ready on QuorumAvailable, and Degraded on
 //! Progressing.
+//!
+//! The `Assessment` has what the plan of this reconcile has found, and the `ApplyResult` what came
+//! of its steps. `cluster.status` is the previous status.
 
 use super::{
     degraded::{degraded, suspicion},
@@ -31,10 +34,12 @@ pub(super) fn findings(
     after: &CretoClusterStatus,
     now: Timestamp,
 ) -> Vec<Finding> {
+    // `quorum` says whether enough validators vote. `steady` keeps that True for some seconds if
+    // nodes have merely missed a poll.
     let quorum = steady(quorum(assessment), &assessment.participation, &cluster.status, now);
 
-    // While a restore replaces the chain, clients are fenced off. That overrides Ready, and also
-    // Progressing unless a step has failed.
+    // While a restore replaces a chain that has lost its quorum, the operator fences it, that is,
+    // refuses its clients. That overrides Ready, and also Progressing unless a step has failed.
     let fenced = fenced(cluster, assessment, after);
     let ready = fenced.clone().unwrap_or_else(|| ready(assessment, &quorum));
     // A new ledger also refuses writes until a person has saved its backup key.
@@ -63,9 +68,11 @@ pub(super) fn findings(
     let degraded = degraded(assessment, applied, &suspicion, &progressing);
     // Unsafe settings that an upgrade has kept degrade the cluster until the spec states them.
     let degraded = safeguards::report_undecided(cluster, degraded);
+    // These two repeat Progressing for Helm and Flux.
     let [reconciling, stalled] = kstatus_conditions(&progressing);
 
-    // The preflight check measures the network, disks and clocks before the chain starts.
+    // The preflight check measures the network, disks and clocks before the chain starts. Later
+    // there is no finding, so the condition stays as it is.
     let preflight = assessment.preflight.as_ref().map(|preflight| Finding {
         kind: condition::PREFLIGHT,
         status: condition_status(preflight.passed()),
@@ -94,8 +101,9 @@ pub(super) fn findings(
         spec::warning(cluster, assessment, applied, after),
     ];
     let findings = findings.into_iter().chain(optional(cluster, assessment)).chain(preflight);
-    // A cluster that is stopped on purpose must not look broken, so hibernation rewrites or drops
-    // some conditions.
+    // Hibernation (`spec.hibernate`) stops all pods on purpose. Such a cluster must not look
+    // broken, so some findings are rewritten. Others are dropped, which keeps their previous
+    // conditions.
     findings
         .filter_map(|finding| {
             hibernation::adjust(cluster, assessment, &applied.errors, finding, now)

@@ -7,6 +7,14 @@
 //! restore can require with `--end`.
 //!
 //! The reason of Hibernated is also state: the next reconcile reads from it how far the drain is.
+//! The reasons follow each other in this order:
+//!
+//! 1. Running: the spec does not ask for hibernation, or it has not begun.
+//! 2. WaitingForArchive: the cluster drains. If that takes too long, it is reported as stalled, but
+//!    goes on waiting. A cluster without an archiver skips this step.
+//! 3. Hibernating: the pods are stopping. The reason is HibernatingWithoutEnd instead if too few
+//!    validators (voting nodes) responded to confirm the last record.
+//! 4. Hibernated: all pods have stopped. Only now is the condition True.
 
 use super::reason::{Finding, Reason, condition, condition_status};
 use crate::{
@@ -29,6 +37,8 @@ const DRAIN_TIMEOUT_SECONDS: i64 = 300;
 /// polled again, so the reason of the condition Hibernated carries that fact from one reconcile to
 /// the next.
 fn lacks_end(cluster: &Cluster) -> bool {
+    // After WaitingForArchive, the pods stop only if the drain was given up. After Hibernated, the
+    // previous status already has the end, if there is one.
     match cluster.hibernation_reason() {
         Some("WaitingForArchive" | "HibernatingWithoutEnd") => true,
         Some("Hibernated") => cluster.status.chain_end.is_none(),
@@ -76,9 +86,11 @@ fn describe(cluster: &Cluster, wait_reason: DrainWaitReason) -> String {
         DrainWaitReason::Clients => {
             ("the gateways have stopped and the nodes refuse clients", status_command)
         }
+        // Most validators lack a record that the archive has.
         DrainWaitReason::Rollback => {
             ("the archive and the validators have the same history", status_command)
         }
+        // The list of API clients has changed, and a restore must not bring back a revoked one.
         DrainWaitReason::ClientList => ("a new archiver has stored the client list", logs_command),
         DrainWaitReason::Archiver => ("the archiver has stored the last records", logs_command),
         DrainWaitReason::Quorum => {
@@ -92,8 +104,9 @@ fn describe(cluster: &Cluster, wait_reason: DrainWaitReason) -> String {
     )
 }
 
-/// Returns the value of `status.chainEnd`. There is one only if the chain has stopped for good, and
-/// a quorum has confirmed that the archive has every record.
+/// Returns the value of `status.chainEnd`: the chain's ID and the number of its last record. There
+/// is one only if the chain has stopped for good, and a quorum has confirmed that the archive has
+/// every record.
 pub(super) fn chain_end(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let spec = &cluster.spec;
     let status = &cluster.status;
@@ -182,6 +195,7 @@ pub(super) fn adjust(
         let status = match original.kind {
             condition::READY => "False",
             condition::STALLED => condition_status(is_stalled),
+            // The drain itself has stopped the gateway, the pods that serve clients.
             condition::DEGRADED if original.reason == Reason::GatewayNotReady => "False",
             condition::PROGRESSING | condition::RECONCILING => condition_status(!is_stalled),
             _ => return Some(original),
@@ -192,6 +206,8 @@ pub(super) fn adjust(
     // From here on, the pods are stopping or have stopped.
     let Some(pods) = assessment.hibernation else { return Some(original) };
     let status = match original.kind {
+        // Proof against a validator, the spread over hosts and a match of the keys cannot be
+        // observed without pods.
         condition::BYZANTINE | condition::FAILURE_DOMAINS => return None,
         condition::KEYS if original.status != "False" => return None,
         // While a step fails, the pods may still be serving.

@@ -3,6 +3,10 @@
 //! The genesis, the signed file that starts the chain, names the first validators' keys and the
 //! admin key, which authorizes changes of the validators. Later epochs (periods with one set of
 //! keys) can replace either.
+//!
+//! Validators, also called members, are the nodes that vote on the chain's records. The
+//! `Assessment` has what the plan of this reconcile has found, and its `identity` says how the
+//! admin key that the operator has relates to the chain's.
 
 use super::reason::{Finding, Reason, condition};
 use crate::{
@@ -26,6 +30,9 @@ pub(super) fn keys(
     let finding =
         |status, reason, message| Finding { kind: condition::KEYS, status, reason, message };
 
+    // Keys are compared only on a running chain. Otherwise the operator refuses to act after an
+    // error that no retry fixes, waits for a deletion, or has yet to create the genesis. For that,
+    // each node is attested: it proves which key it holds.
     match &assessment.stage {
         Stage::Refused(error) if error.reason.concerns_keys() => {
             return finding("False", Reason::Refused(error.reason), error.message.clone());
@@ -46,6 +53,7 @@ pub(super) fn keys(
         Stage::Bootstrapped => {}
     }
 
+    // The chain runs without the admin key, but its validators cannot be changed.
     if let Some(lost) =
         assessment.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {

@@ -9,6 +9,13 @@
 //! too few reports the last agreed facts stay, and `agreedAt` shows their age. Every condition has
 //! a reason from [`Reason`] and a message that names the pods and the next step. The summary
 //! sentence, which people read first, is derived from the conditions alone.
+//!
+//! Validators, also called members, are the nodes that vote on the ledger's records, and the
+//! gateway serves its clients. A reconcile has one of three results:
+//!
+//! - It has observed the cluster, planned and applied steps: `derive`.
+//! - The spec is invalid, so nothing was observed: `for_invalid_spec`.
+//! - The API server could not be read: `after_failed_observation`.
 
 mod admission;
 pub(crate) mod archiving;
@@ -68,10 +75,12 @@ const MAX_FACT_AGE: SignedDuration = SignedDuration::from_secs(30);
 /// The maximum length of `status.imageHistory`, as in the CRD.
 const IMAGE_HISTORY: usize = 8;
 
-/// The further conditions that become Unknown while the spec is invalid. A stale True would claim,
-/// for example, that the gateways have dropped a client that the same edit removed. The conditions
-/// that record a past event, such as the preflight check or a proven violation, stay as they are.
-/// So does RecoveryFileCurrent, whose reason holds back pruning until a new backup key is saved.
+/// The further conditions that become Unknown while the spec is invalid.
+///
+/// A stale True would claim, for example, that the gateways have dropped a client that the same
+/// edit removed. The conditions that record a past event, such as the preflight check or a proven
+/// violation, stay as they are. So does RecoveryFileCurrent, whose reason keeps nodes from deleting
+/// old records until a person has saved a new backup key.
 const EVALUATED_FROM_SPEC: [&str; 16] = [
     condition::ADMITTED,
     condition::QUERIES,
@@ -116,6 +125,8 @@ pub fn derive(
         status.chain_id = Some(genesis.genesis.chain_id().to_string());
         status.restored = genesis.genesis.origin.as_ref().and_then(restored);
     }
+    // The safeguards record the protections that are in force, such as encrypted backups, so that a
+    // later spec cannot give one up by leaving a field out.
     if status.bootstrapped {
         status.safeguards = Some(cluster.safeguards.clone());
     }
@@ -129,21 +140,24 @@ pub fn derive(
     status.protocol_version = assessment.protocol.map(i64::from);
     status.storage = storage::summarise(&assessment.storage, previous.storage.as_ref());
     status.updated_replicas = Some(to_i32(assessment.updated));
-    // This dates the first pod template that is not proven to work. It keeps its value until the
-    // StatefulSet controller has seen the newest template.
+    // A pod template is proven once it is known to work. This dates the first one since then. It
+    // keeps its value until the StatefulSet controller has seen the newest template.
     if !assessment.stateful_set_pending {
         status.unproven_since = assessment.unproven_since.and_then(time);
     }
     update_volumes(&mut status, cluster, assessment, now);
+    // These stay in use if a later spec has an invalid affinity.
     status.accepted_affinities = placement::accepted(&cluster.spec);
     status.api.clone_from(&assessment.gateway);
+    // Once `spec.hibernate` has stopped all pods, this names the last record, for a restore.
     status.chain_end = hibernation::chain_end(cluster, assessment);
 
     // The conditions depend on the fields above, and the summary depends on the conditions.
     let findings = findings(cluster, assessment, applied, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     hibernation::start_deadline(cluster, &mut status.conditions, now);
-    // `hibernation` counts the pods that have yet to stop. A standby waits for a restore.
+    // `hibernation` counts the pods that have yet to stop. A standby has no chain on purpose, and
+    // waits for a restore. Neither will become ready, so the condition Ready is removed.
     let is_hibernated = assessment.hibernation == Some(0) && applied.errors.is_empty();
     if assessment.is_standby_ready || is_hibernated {
         // Helm and Flux take a resource for unfinished unless Ready is True or absent.
@@ -216,6 +230,8 @@ fn update_members(
         status.replicas = Some(to_i32(participation.ours().count()));
     }
 
+    // Stopped nodes report nothing, so the validators that are suspected of violating the protocol
+    // stay as they were.
     if assessment.hibernation.is_some() {
         status.suspected.clone_from(&previous.suspected);
         // Otherwise the members would count as long absent when they resume.
@@ -228,14 +244,16 @@ fn update_members(
     quorum
 }
 
-/// Updates the image that all nodes run, and the history of images with their protocol versions.
+/// Updates the image that all nodes run, and the history of images, each with the newest version of
+/// the chain's protocol that it supports.
 fn update_images(status: &mut CretoClusterStatus, assessment: &Assessment) {
     let participation = &assessment.participation;
 
     // Record the image once all nodes run it. A cluster whose spec names no image keeps this one.
     let all_participate =
         participation.ours().all(|member| member.state == MemberState::Participating);
-    // A returning validator has a new pod that has not participated for long enough yet.
+    // A returning validator has a new pod that has not participated (voted on the newest records)
+    // for long enough yet. The image is settled once the StatefulSet's controller has observed it.
     let is_rollout_over = assessment.outdated.is_empty() && assessment.returning.is_empty();
     if assessment.stage == Stage::Bootstrapped
         && all_participate
@@ -294,7 +312,8 @@ pub fn for_invalid_spec(
     let finding = |kind, status| Finding { kind, status, reason, message: message.to_string() };
     let progressing = finding(condition::PROGRESSING, "False");
 
-    // Without these, tools would consider this generation settled because the previous one was.
+    // These are Reconciling and Stalled. Without them, Helm and Flux would consider this generation
+    // finished because the previous one was.
     let mut findings = Vec::from(kstatus_conditions(&progressing));
     findings.extend([
         finding(condition::READY, "Unknown"),

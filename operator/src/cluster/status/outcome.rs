@@ -2,6 +2,10 @@
 //!
 //! Components are the parts of a cluster around the chain, such as backups, the archiver and the
 //! certificate. Each can fail without holding up the others, so errors are kept by component.
+//!
+//! A reconcile first plans the components' writes without any I/O, and then applies them. Either
+//! step can fail for a component. The archiver is the pod that uploads new records to the backup
+//! bucket.
 
 use crate::cluster::{
     apply::components::ApplyResult,

@@ -11,6 +11,10 @@
 //!
 //! A cluster is bootstrapped once it has a genesis, the signed file with the keys of its first
 //! validators. Before that, its nodes are attested: each proves which key it holds.
+//!
+//! Validators are the nodes that vote, and one participates if it follows the newest records. The
+//! operator replaces their pods itself, one at a time, so that enough of them (a quorum) stay. The
+//! gateway is the Deployment that serves clients.
 
 use super::{
     admission,
@@ -148,6 +152,8 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyRes
             "spec.paused is true; set it to false to resume".to_string(),
         );
     }
+    // `retries` is true while the steps have begun to fail only recently. After that the change
+    // counts as stalled.
     if let Some(failures) = applied.failures() {
         let message = format!("retrying: {failures}");
         return finding(condition_status(applied.retries), Reason::ReconcileFailed, message);
@@ -156,6 +162,8 @@ fn current_change(cluster: &Cluster, assessment: &Assessment, applied: &ApplyRes
         return finding("False", Reason::PodsRefused, rejection.message);
     }
 
+    // `Refused` is an error that no retry fixes. `Terminating` waits for the objects of an earlier
+    // CretoCluster to be deleted.
     match &assessment.stage {
         Stage::Refused(error) => {
             finding("False", Reason::Refused(error.reason), error.message.clone())
@@ -199,6 +207,7 @@ fn bootstrap_progress(cluster: &Cluster, assessment: &Assessment, waiting_for: &
     if let Some(message) = restore_failure(cluster, assessment, waiting_for) {
         return ("False", Reason::RestoreFailed, message);
     }
+    // The API server has rejected a request that the attestation or the restore needs.
     if assessment.bootstrap_rejection.is_some() {
         return ("False", Reason::ReconcileFailed, waiting_for.to_owned());
     }
@@ -219,8 +228,9 @@ fn running_chain_progress(
         changes(assessment, applied).unwrap_or_else(|| rollout(assessment, applied));
     let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
 
-    // A rollout continues despite an invalid affinity, but must not hide it. An invalid schedule
-    // is reported only while the operator is idle.
+    // A rollout continues despite an invalid affinity (`placement_fault`), but must not hide it. An
+    // invalid schedule is reported only while the operator is idle. A change that is stalled keeps
+    // its own reason.
     let spec_fault = if is_idle {
         cluster.placement_fault.clone().or_else(|| spec::schedule_fault(cluster))
     } else if status == "True" {
@@ -232,8 +242,9 @@ fn running_chain_progress(
         return ("False", Reason::Refused(TerminalReason::InvalidSpec), fault);
     }
 
-    // With nothing else to report, mention what is pending: another owner's request to sign a
-    // change of the validators, or a higher protocol version that all validators support.
+    // With nothing else to report, mention what is pending: the request of another owner (an
+    // organization that shares the chain) to sign a change of the validators, or a higher version
+    // of the chain's protocol that all validators support.
     match (&assessment.membership.signature_request, &assessment.membership.protocol) {
         (Some(request), _) if is_idle => ("True", Reason::SignatureAsked, request.clone()),
         (None, Some(offer)) if reason == Reason::Settled => {
@@ -252,6 +263,8 @@ fn restore_failure(
     assessment: &Assessment,
     waiting_for: &str,
 ) -> Option<String> {
+    // `Running` means that the nodes receive records. `Starting` and `Blocked` come before that,
+    // and may belong to a retry.
     match assessment.restore? {
         Restore::Failed => Some(format!("{waiting_for}; check spec.bootstrap.recovery")),
         Restore::Running => None,
@@ -339,6 +352,7 @@ fn pod_replacement(assessment: &Assessment, applied: &ApplyResult) -> Option<Pro
                 format!("{}; {denial}", outdated_pods(assessment)),
             ));
         }
+        // The pod's volume claim is being deleted, so the pod would lose its records and its key.
         Some(denial @ Denial::VolumeGoes(_)) => {
             return Some((
                 "False",

@@ -8,6 +8,13 @@
 //! A validator that does not respond to the operator may still vote, so silence alone proves no
 //! loss. The validators that do respond report their connections, and a weak quorum of them is
 //! believed, unless it could be a zone that is cut off while the others continue.
+//!
+//! Three counts of validators are compared with those sizes:
+//!
+//! - `participating()`: those that the operator finds to follow the newest records.
+//! - `ready()`: those that themselves report that they are connected to a quorum and have caught
+//!   up.
+//! - Those for which `cannot_vote` holds, such as one whose pod is down. The rest may be voting.
 
 use super::reason::{Finding, Reason, condition};
 use crate::cluster::{
@@ -39,7 +46,8 @@ fn reports_loss(participation: &Participation, name: &str, report: &SelfReport) 
     // The validator counts itself in addition to its peers.
     let is_connected_to_quorum = peers.clone().count() + 1 >= participation.quorum.q;
     // Connections alone prove nothing, because a node is also connected to peers that cannot sign.
-    // They are believed if the operator sees a quorum too, or a slow peer explains the unreadiness.
+    // They suggest a recovery only if the operator sees a quorum too, or if a peer is slow: silent
+    // for long enough that the node no longer counts it, but not for `PEER_TIMEOUT_MS`.
     let may_recover = participation.participating() >= participation.quorum.q || peers.any(is_slow);
     // `storage_low` means that the node would be ready if it had disk space.
     let is_ready = report.ready || report.storage_low;
@@ -55,7 +63,8 @@ fn is_loss_reported(participation: &Participation) -> bool {
     };
 
     // The reporters could be a zone that is cut off. `proves_absence` is the number that rules this
-    // out. A validator that surely casts no vote counts towards it like one that reports.
+    // out: four of six validators if two may be absent, and usually `w`. A validator that surely
+    // casts no vote counts towards it like one that reports.
     let outside_quorum =
         participation.members.iter().filter(|member| reports(member) || member.state.cannot_vote());
     if outside_quorum.count() < participation.quorum.proves_absence() {
@@ -65,6 +74,7 @@ fn is_loss_reported(participation: &Participation) -> bool {
     // `w` ready validators would include an honest one that does have a quorum.
     let is_contradicted = participation.ready() >= participation.quorum.w;
     // In a chain of several owners, `w` counts only ours, and the others may decide without them.
+    // So more than `f` must report, even if `w` is less.
     let reporters_needed = participation.quorum.w.max(participation.quorum.f + 1);
     !is_contradicted && participation.members.iter().filter(reports).count() >= reporters_needed
 }
@@ -80,10 +90,14 @@ pub(super) fn quorum(assessment: &Assessment) -> Finding {
     let participation = &assessment.participation;
 
     match &assessment.stage {
-        // A terminal error hides the state of the quorum only if too few validators participate.
+        // `Refused` is an error that no retry fixes, so the operator waits for a person. The chain
+        // may run on, so the error hides the state of the quorum only if too few validators
+        // participate.
         Stage::Refused(error) if participation.participating() < participation.quorum.q => {
             return finding("Unknown", Reason::Refused(error.reason), error.message.clone());
         }
+        // In the next three cases there is no chain yet: an earlier cluster is being deleted, a
+        // standby waits for a restore, or the chain is being created.
         Stage::Terminating(message) => {
             return finding("False", Reason::WaitingForDeletion, message.clone());
         }
@@ -228,6 +242,9 @@ pub(super) fn takes_part(participation: &Participation, absent: &[String]) -> St
 
 /// Returns a suffix for the message that states the fault tolerance, unless the number of
 /// validators is the usual `3f + 1` with `f > 0`.
+///
+/// From protocol version 4 on, some sizes let more validators be absent than may lie (be
+/// Byzantine). Of six, two may be absent, and one may lie.
 fn tolerance(participation: &Participation) -> String {
     let n = participation.quorum.n;
     let f = participation.quorum.f;

@@ -3,6 +3,10 @@
 //! Ready repeats QuorumAvailable, unless something else keeps writes out: stalled consensus, full
 //! disks, a gateway that serves nobody, or a restore that replaces the chain. A quorum is `q`
 //! validators. A weak quorum is `w` validators, of which at least one is honest.
+//!
+//! Validators are the nodes that vote, and the gateway's pods stand between them and the clients. A
+//! validator participates if the operator finds that it follows the newest records. It is ready if
+//! it reports itself that it is connected to a quorum.
 
 use super::{
     conditions::has,
@@ -60,6 +64,9 @@ pub(super) fn ready(assessment: &Assessment, quorum: &Finding) -> Finding {
 
 /// Returns the condition Ready if the operator keeps clients away from a chain that a restore is
 /// about to replace.
+///
+/// `kubectl creto restore --lost-quorum` requests that fence by an annotation, while it backs up
+/// the surviving validators. `after` is the new status without its conditions.
 pub(super) fn fenced(
     cluster: &Cluster,
     assessment: &Assessment,
@@ -71,6 +78,7 @@ pub(super) fn fenced(
     }
 
     let command = format!("`kubectl creto restore {} --lost-quorum`", cluster.names.cluster);
+    // If enough validators have come back with their keys, no restore is needed after all.
     let message = if has_quorum_of_keys(after) {
         format!(
             "a quorum of the validators responds, so the chain can be kept, but clients are still \
@@ -153,10 +161,12 @@ pub(super) fn awaiting_expansion(assessment: &Assessment) -> Option<String> {
     ))
 }
 
-/// Keeps a quorum that participated a moment ago, although too few nodes responded this time.
+/// Returns `quorum`, the condition QuorumAvailable, but keeps it True for a grace period if too few
+/// nodes responded this time. One missed poll thus does not make the cluster unready.
 ///
-/// The grace period counts from the last response of the missing members. If it counted from any
-/// response, two validators that still respond would extend it for ever.
+/// The grace period counts from the last response of the missing members, as `before`, the previous
+/// status, records it. If it counted from any response, two validators that still respond would
+/// extend it for ever.
 pub(super) fn steady(
     quorum: Finding,
     participation: &Participation,
@@ -178,6 +188,7 @@ pub(super) fn steady(
 
     // A loss that is proven gets no grace.
     let is_only_unreachable = quorum.reason == Reason::NodesUnreachable;
+    // `agreed_at` is the last time at which `w` nodes reported the same facts.
     let had_quorum_lately = has(&before.conditions, condition::QUORUM, "True")
         && is_within(before.agreed_at.as_ref(), QUORUM_GRACE_PERIOD);
     let is_in_grace_period =

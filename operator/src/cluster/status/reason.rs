@@ -5,6 +5,11 @@
 //! Validators are the nodes that vote on each record, and a quorum of them must sign it. The
 //! genesis is the signed file that starts the chain. The admin key authorizes changes of the
 //! validators. An owner is an organization that runs validators; several can share one chain.
+//!
+//! Validators are also called members, and one participates if it votes on the newest records. A
+//! payload is a client's write, and the gateway's pods serve the clients. A restore starts a new
+//! chain from the backups in a bucket, the destination. A recovery file is the copy of the keys
+//! that a person saves outside of Kubernetes.
 
 use crate::chain_identity::TerminalReason;
 pub use cretoai_crds::conditions::kind as condition;
@@ -40,7 +45,7 @@ pub enum Reason {
     ValidatorsBlocked,
     /// Another owner asks this one to sign a change of the validators.
     SignatureAsked,
-    /// All validators support a higher protocol version than the one in force.
+    /// All validators support a higher version of the chain's protocol than the one in force.
     ProtocolPending,
     /// A pod of the newest template does not participate, or does not stay up.
     RolloutStalled,
@@ -94,13 +99,13 @@ pub enum Reason {
     MonitoringUnavailable,
     /// The route cannot be created, or a Gateway of the platform does not accept it.
     RouteUnavailable,
-    /// A synced write takes long.
+    /// The preflight check before the bootstrap found that a synced write takes long.
     DiskSlow,
-    /// The clocks of the members differ.
+    /// The preflight check found that the clocks of the members differ.
     ClockOff,
     /// The operator's clock is not that of the members.
     OperatorClockOff,
-    /// Datagrams that QUIC needs do not pass between pods.
+    /// The preflight check found that datagrams which QUIC needs do not pass between pods.
     DatagramsLost,
     /// `spec.paused` is true.
     PausedBySpec,
@@ -136,7 +141,8 @@ pub enum Reason {
     RolledBack,
     /// The restore gave the nodes only the newest records, as its request asked.
     ShortRestore,
-    /// The last events of the restored chain wait for `kubectl creto resubmit`.
+    /// The tail, the old chain's records after its last checkpoint, is not in the restored chain.
+    /// Its events wait for `kubectl creto resubmit`.
     TailPending,
     /// A Node with pods of the cluster does not respond.
     HostLost,
@@ -159,7 +165,8 @@ pub enum Reason {
     FenceWithoutKey,
     /// `spec.backup.standby` has no effect on this cluster.
     StandbyIgnored,
-    /// A standby would take over the witnessed log of another region.
+    /// A standby, which waits for a restore, would take over another region's log of the chain's
+    /// hashes, which outside witnesses cosign.
     OriginShared,
     /// Removing a field from the manifest would not remove it from the spec.
     SpecNotOwned,
@@ -255,7 +262,9 @@ impl Reason {
     }
 }
 
-/// A condition without its transition time and generation.
+/// A condition without its transition time and generation. `kind` is its type.
+///
+/// The components use `cluster::Finding` instead, a tuple of status, reason and message.
 #[derive(Clone)]
 pub(super) struct Finding {
     pub(super) kind: &'static str,

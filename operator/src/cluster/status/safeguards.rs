@@ -4,6 +4,14 @@
 //! Safeguards are the safe defaults of a cluster, such as encrypted backups. A new ledger refuses
 //! writes until a person has saved its generated backup key in a recovery file, outside Kubernetes.
 //! An upgrade may keep unsafe settings, which are undecided until the spec states them.
+//!
+//! A generated key passes these steps:
+//!
+//! 1. It is pending: no backup uses it, and a new ledger's gateway (the pods that serve clients)
+//!    refuses writes. Ready is False with the reason KeyNotSaved.
+//! 2. A person saves a recovery file, which the condition RecoveryFileCurrent then shows.
+//! 3. `note_key` records in the status that backups are encrypted. From the next reconcile on, the
+//!    key is in use, and the gateway's pods are replaced by ones that accept writes.
 
 use super::{
     find,
@@ -13,14 +21,15 @@ use super::{
 use crate::{cluster::plan::Assessment, spec::Cluster};
 use cretoai_crds::{CretoClusterStatus, conditions::KEY_NOT_SAVED, safeguards::BackupEncryption};
 
-/// Returns `ready`, unless the ledger has a quorum and refuses writes for an unsaved key.
+/// Returns `ready`, the finding for the condition Ready, unless the ledger could accept writes and
+/// refuses them for an unsaved key.
 ///
-/// Once the key is saved, that lasts until the gateway's pods have been replaced.
+/// Once the key is saved, Ready stays False until the gateway's pods have been replaced.
 pub(super) fn hold_ready(cluster: &Cluster, assessment: &Assessment, ready: Finding) -> Finding {
     let was_held =
         cluster.condition(condition::READY).is_some_and(|before| before.reason == KEY_NOT_SAVED);
-    // After the key is saved, the gateway's template still refuses writes, and then its new pods
-    // are not ready yet.
+    // After the key is saved, the gateway's template still refuses writes at first. Then it is
+    // updated, and its new pods are not ready yet, which `unready` says.
     let is_releasing =
         assessment.gateway_holds_writes || (was_held && assessment.unready.is_some());
     let message = if cluster.holds_writes() {
@@ -64,6 +73,7 @@ pub(super) fn note_key(cluster: &Cluster, outcome: &Outcome<'_>, status: &mut Cr
             && found.status != "Unknown"
             && found.reason != KEY_NOT_SAVED
     });
+    // The status has safeguards only once the chain exists.
     let Some(safeguards) = &mut status.safeguards else {
         return;
     };
@@ -78,8 +88,9 @@ pub(super) fn note_key(cluster: &Cluster, outcome: &Outcome<'_>, status: &mut Cr
     }
 }
 
-/// Returns the finding for BackupHealthy. Backups are of no use while the loss of the namespace
-/// would take their key with it, but one that has failed comes first.
+/// Returns `backups`, the finding for BackupHealthy, but makes it False while the key is unsaved.
+/// Backups are of no use while the loss of the namespace would take their key with it. A finding
+/// that is already False keeps its reason.
 pub(super) fn with_unsaved_key(
     backups: Option<crate::cluster::Finding>,
     status: &CretoClusterStatus,

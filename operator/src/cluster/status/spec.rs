@@ -4,6 +4,9 @@
 //! starts a new chain from a backup of an old one. The old chain's last records, its tail, may have
 //! to be resubmitted afterwards. An invalid schedule is detected here too, but reported in
 //! Progressing.
+//!
+//! The tail exists because a restore continues from a checkpoint that enough validators have
+//! signed, and a chain that has lost its quorum may have finalized records after its last one.
 
 use super::{
     find,
@@ -52,6 +55,7 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
     cluster.spec.bootstrap.as_ref()?;
     let Some(warning) = &assessment.restore_warning else {
         let before = cluster.condition(condition::CONFIG_WARNING)?;
+        // These are the reasons that a restore gives. With any other, it had no warning.
         let mut reasons = [
             Reason::RolledBack,
             Reason::ShortRestore,
@@ -59,11 +63,14 @@ fn restore_warning(cluster: &Cluster, assessment: &Assessment) -> Option<(Reason
             Reason::DestinationUntested,
         ]
         .into_iter();
+        // The previous message may begin with a reminder of the tail, which is cut off here.
         let own_message = before.message.rsplit(AFTER_REMINDER).next()?;
         let reason = reasons.find(|reason| reason.as_str() == before.reason)?;
         return Some((reason, own_message.to_owned()));
     };
 
+    // The restore may have lost records, failed a test write to the backup bucket, left the older
+    // records in the bucket on request, or made no test write.
     let reason = match warning.kind {
         WarningKind::RolledBack => Reason::RolledBack,
         WarningKind::Unwritable => Reason::DestinationUnwritable,
@@ -94,6 +101,8 @@ fn failover_warnings(cluster: &Cluster, status: &CretoClusterStatus) -> Vec<(Rea
         warnings.push((Reason::StandbyIgnored, message.to_owned()));
     }
 
+    // `origin` is the name of a log. Without one of its own, the standby would continue the old
+    // chain's log, of which its replica of the bucket may lack the end.
     if cluster.is_standby() && backup.anchoring().is_some_and(|log| log.origin.is_none()) {
         let message = "a failover would take over the other region's witnessed log, which ends if \
                        the replica lacks one anchor; set spec.backup.continuous.anchoring.origin";
@@ -107,7 +116,8 @@ fn gateway_warnings(cluster: &Cluster, assessment: &Assessment) -> Vec<(Reason, 
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
 
-    // While no gateway reports, the previous warning is kept.
+    // `gateway_warnings` counts the OIDC entries that admit every customer of a shared issuer.
+    // While no gateway reports, it is `None`, and the previous warning is kept.
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if assessment.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
@@ -154,6 +164,8 @@ pub(super) fn warning(
     }
 
     warnings.extend(reminder.map(|message| (Reason::TailPending, message)));
+    // A second operator reconciles this cluster, or the user's manifest does not own the spec's
+    // fields, so that removing one from it has no effect.
     warnings.extend(applied.operator_conflict.clone().map(|note| (Reason::OperatorConflict, note)));
     warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
     warnings.extend(assessment.missing_class.as_ref().map(|class| {
@@ -180,7 +192,8 @@ pub(super) fn warning(
 
     warnings.extend(failover_warnings(cluster, status));
     // Owners are organizations that share a chain. The warning ends once the spec states
-    // `spec.api`, if only to disable it.
+    // `spec.api`, if only to disable it. That shows only in `portable_spec`, because `cluster.spec`
+    // has no `api` for a disabled gateway either.
     if cluster.spec.owners().is_some() && cluster.portable_spec.api.is_none() {
         let message = "a chain of several owners has no gateway, so every pod of this namespace may \
                        read and write it, in the clear; set spec.api.disabled to true to accept that";

@@ -3,6 +3,9 @@
 //! `status.storage` is the forecast for the volume that fills first. The conditions say whether
 //! volumes fill soon, whether search lacks space, and whether validators still backfill, that is,
 //! copy older records from their peers.
+//!
+//! Validators are the nodes that store the ledger and vote on it. Its records are numbered by their
+//! sequence, from 1 on.
 
 use crate::{cluster::plan::WARNING_DAYS, spec::Cluster};
 use cretoai_control::report::StorageStatus as Reported;
@@ -16,12 +19,14 @@ pub(super) fn summarise(
     reports: &[Reported],
     previous: Option<&StorageStatus>,
 ) -> Option<StorageStatus> {
+    // The volume that is full first is described. If none will be full, the fastest growing one is.
     let filling = reports.iter().filter(|report| report.days_until_full.is_some());
     let first = filling.min_by_key(|report| report.days_until_full);
     let first =
         first.or_else(|| reports.iter().max_by_key(|report| report.growth_bytes_per_day))?;
 
     let previous = previous.cloned().unwrap_or_default();
+    // A node may be converting its stored records into segment files. The slowest one is shown.
     let conversions = reports.iter().filter_map(|report| report.conversion);
     let status = StorageStatus {
         growth_bytes_per_day: damped(first.growth_bytes_per_day, previous.growth_bytes_per_day),
@@ -45,7 +50,8 @@ pub(super) fn search(reports: &[Reported]) -> Option<Finding> {
     (paused > 0).then_some(("False", "NoSpaceForIndex", message))
 }
 
-/// Returns the condition HistoryComplete, once a validator has reported.
+/// Returns the condition HistoryComplete, whether every validator has the older records that it
+/// should have. It is absent until a validator has reported.
 pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     let has_report = members.iter().any(|member| member.sequence.is_some());
     if !has_report {
@@ -56,7 +62,9 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
         |member: &MemberStatus| Some(format!("{} ({}%)", member.name, member.backfill_percent?));
     let copying: Vec<String> = members.iter().filter_map(progress).collect();
 
-    // A node that is still joining may be empty, and has yet to report whether it will copy.
+    // A node that is still joining may be empty, and has yet to report whether it will copy. It has
+    // no chain yet (Waiting), follows it without a vote (Learner), or has another key than the
+    // chain expects (Foreign).
     let is_joining =
         |member: &&MemberStatus| ["Waiting", "Learner", "Foreign"].contains(&&*member.role);
 
@@ -71,7 +79,8 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     })
 }
 
-/// Names the validators whose backfill gave up on records that they should have.
+/// Names the validators whose backfill gave up on records that they should have. Such a node
+/// reports its history as truncated.
 ///
 /// They should reach back as far as any validator that has not given up, or to sequence 1 if all
 /// have. Older records are absent on purpose: they were pruned, or left out by a restore.

@@ -2,6 +2,9 @@
 //!
 //! A reconcile calls this with the last status whose Events were published, and the new one. An
 //! Event is due only when something changes, so a lasting problem is published once.
+//!
+//! A `Notice` is an Event that has yet to be published. The `Assessment` has what the plan of this
+//! reconcile has found.
 
 use super::{Reason, condition, find};
 use crate::cluster::{apply::Notice, plan::Assessment};
@@ -49,6 +52,8 @@ pub fn transitions(
         notices.push(observed(Reason::MemberSuspected.as_str(), note, WARNING));
     }
 
+    // The chain has a validator that the spec does not explain, so somebody else may have the admin
+    // key, which signs changes of the validators.
     let unknown_member = |status: &CretoClusterStatus| {
         read(status, condition::KEYS)
             .filter(|(_, reason, _)| reason == Reason::MemberUnknown.as_str())
@@ -91,13 +96,15 @@ fn observed(reason: &'static str, note: String, warning: bool) -> Notice {
     Notice { reason, action: "Observe", note, warning, related: None }
 }
 
-/// Returns an Event if the chain has lost or gained the quorum that it needs to finalize records.
+/// Returns an Event if the chain has lost or gained the quorum of validators (voting nodes) that it
+/// needs to finalize records.
 fn quorum_change(before: &CretoClusterStatus, after: &CretoClusterStatus) -> Option<Notice> {
     let old = find(&before.conditions, condition::QUORUM);
     let new = find(&after.conditions, condition::QUORUM)?;
 
     // An Unknown quorum is no loss, and neither is a chain that is not bootstrapped yet.
     let is_lost = new.status == "False" && new.reason == Reason::QuorumLost.as_str();
+    // The empty string stands for a previous status without this condition.
     match (old.map_or("", |old| old.status.as_str()), new.status.as_str()) {
         ("True" | "Unknown", _) if is_lost => {
             Some(observed("QuorumLost", new.message.clone(), WARNING))
@@ -133,6 +140,9 @@ fn new_terminal_error(
 
 /// Returns an Event if the CretoCluster `uid` has just taken over a chain that another one
 /// bootstrapped.
+///
+/// The volumes and the genesis can outlive a deleted CretoCluster, and a new one of the same name
+/// then adopts them. `cluster_uid` is that of the one that created the chain.
 fn adoption(
     uid: &str,
     before: &CretoClusterStatus,

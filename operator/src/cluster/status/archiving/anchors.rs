@@ -4,27 +4,32 @@
 //! An anchor is a hash of the chain that the archiver publishes in a signed log. Witnesses, servers
 //! of third parties, cosign that log, so that a history that is rewritten later no longer matches
 //! it.
+//!
+//! The archiver is the pod that uploads new records to the backup bucket. It adds an anchor every
+//! minute, and asks each witness for its signature.
 
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
 
-/// The condition is False once the last fully cosigned anchor is older. Two anchors may fail within
-/// this time.
+/// The condition is False once the last fully cosigned anchor is older than this. At one anchor a
+/// minute, two may fail within this time.
 const MAX_AGE_SECONDS: i64 = 200;
 
 /// An archiver's response at `/status/anchors`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
-    /// The key of the log.
+    /// The log's public key, which witnesses and auditors need. The message shows it.
     key: Option<String>,
     /// When all witnesses last cosigned an anchor, in Unix seconds.
     witnessed_at: Option<i64>,
     error: Option<String>,
 }
 
-/// Returns the status, reason and message of the condition. The report with the newest cosigned
-/// anchor decides.
+/// Returns the status, reason and message of the condition. There is a report for each archiver
+/// pod, and the one with the newest cosigned anchor decides.
+///
+/// `is_stopped` says that the cluster has no chain yet, or has stopped its pods on purpose.
 pub(crate) fn evaluate(
     reports: &[Report],
     is_stopped: bool,

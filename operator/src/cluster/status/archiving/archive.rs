@@ -4,6 +4,10 @@
 //! reports into the status. The history reader serves old records from that bucket, and its
 //! condition HistoryAvailable is derived here. After the destination has changed, an earlier one is
 //! the source from which the history has to be copied.
+//!
+//! The snapshot has all that this reconcile has read, including the pods' HTTP responses. Each pod
+//! has annotations that say what it was started with, so that outdated pods can be left out:
+//! `INPUTS` is a digest of its Secrets, `LOCATION` is its destination, and `SOURCE` is its source.
 
 use super::lag::{ArchiverObservation, Lag, Report};
 use crate::{
@@ -31,7 +35,8 @@ use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_crds::{Backup, Destination};
 use kube::ResourceExt;
 
-/// Returns the state of continuous archiving after a check, if the spec enables it.
+/// Returns the state of continuous archiving after a check, if the spec enables it. `before` is the
+/// state after the previous check.
 pub(in crate::cluster::status) fn assess(
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -39,6 +44,7 @@ pub(in crate::cluster::status) fn assess(
     before: Option<&Lag>,
 ) -> Option<Lag> {
     let (backup, spec) = cluster.spec.backup.as_ref().zip(cluster.continuous())?;
+    // Before the chain exists, no archiver runs, and the observation stays empty.
     let observed =
         cluster.status.chain_id.as_ref().map(|_| archivers(cluster, backup, snapshot, outcome));
     let observed = observed.unwrap_or_default();
@@ -46,6 +52,9 @@ pub(in crate::cluster::status) fn assess(
     let location = backup.destination.location();
     let mut lag = Lag::new(cluster, (spec, location), before, observed, snapshot.now);
 
+    // The status lists the destinations that hold records. The present one joins that list once it
+    // has a record, and the source leaves it once it is copied. The next earlier one is then the
+    // source.
     let is_archived = lag.status.sequence.is_some();
     let destination_list =
         destinations::updated(&snapshot.due.destinations, backup, is_archived, has_history);
@@ -78,7 +87,8 @@ fn archivers(
     // If the pods could not be listed, the plan reports that error.
     let mut pods = snapshot.pods(&selector(&cluster.names, "archiver")).unwrap_or_default();
     // A pod with outdated Secrets must not hide that its replacement fails, so pods are filtered by
-    // `inputs`, the digest of the current Secrets. A paused cluster replaces no pod.
+    // `inputs`, the digest of the current Secrets. A paused cluster replaces no pod, so there any
+    // digest counts, as it does if the current one is unknown.
     let inputs =
         if cluster.spec.paused { None } else { outcome.assessment.archiver_inputs.as_ref() };
     pods.retain(|pod| {
@@ -94,6 +104,7 @@ fn archivers(
             replica_failure(snapshot, cluster.names.archiver()).map(|failure| failure.message)
         })
         .or_else(|| pods.iter().copied().find_map(start_failure));
+    // This says why old records do not expire from the bucket as the spec asks.
     let note = outcome.assessment.expiry_note.clone();
     let history = history(cluster, snapshot, outcome);
     let mut observed =
@@ -103,6 +114,7 @@ fn archivers(
     let source = destinations::source(known_destinations, backup).map(Destination::location);
     for pod in pods.into_iter().filter(|pod| running_ip(pod).is_some()) {
         let report = snapshot.report::<Report>(pod, ARCHIVER_STATUS_PATH);
+        // `None` means that the pod's image has no such route, which counts as an error here.
         match report.and_then(|report| report.context("404 Not Found")) {
             Ok(report) => {
                 // A pod that is being replaced reports on the previous source.
@@ -115,8 +127,9 @@ fn archivers(
             }
         }
 
-        // Anchors are hashes of the chain that witnesses cosign. None is signed while a further
-        // earlier destination may have a longer log of them, so no report counts until then.
+        // Anchors are hashes of the chain that witnesses cosign. If another earlier destination
+        // waits behind the source, it may have a longer log of them, which a new anchor would fork.
+        // The archiver signs none then, so its report does not count.
         if let Ok(report) = snapshot.report(pod, ANCHORS_STATUS_PATH)
             && !destinations::has_later_source(known_destinations, backup)
         {
@@ -127,6 +140,9 @@ fn archivers(
 }
 
 /// Returns the condition HistoryAvailable. It stays until a reader that was switched off is gone.
+///
+/// The arms are tried in order: the reader's objects could not be written, the reader is switched
+/// off, it is not meant to run now, its pods could not be listed, and last the pods' reports.
 fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Option<Finding> {
     let is_desired = cluster.continuous()?.history.is_some();
     let was_reported = cluster.condition(condition::HISTORY).is_some();
@@ -144,6 +160,7 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Opt
         _ if cluster.spec.api.is_none() => {
             ("False", "NoGateway", "only a gateway serves history; remove spec.api.disabled".into())
         }
+        // The reader runs the image of the nodes, so it cannot start before that is known.
         _ if !cluster.serves_history() => {
             ("Unknown", "NotRunning", "no node has reported its image yet".into())
         }
@@ -163,8 +180,8 @@ fn history(cluster: &Cluster, snapshot: &Snapshot, outcome: &Outcome<'_>) -> Opt
     })
 }
 
-/// Returns HistoryAvailable for the readers' reports. One ready reader suffices. `cause` explains
-/// the failure if no reader reports.
+/// Returns HistoryAvailable for the readers' reports, which have the format of a node's status. One
+/// ready reader suffices. `cause` explains the failure if no reader reports.
 fn evaluate(reports: &[NodeStatus], cause: Option<String>) -> Finding {
     if let Some(report) = reports.iter().find(|report| report.ready) {
         // A ready reader uses `waiting_for` to name a gap in the archive.

@@ -6,6 +6,11 @@
 //! Invariant: health counts from the newest verified backup of the present chain in the present
 //! destination, whatever kept a later one from being created. Before the first one is due, it is
 //! Unknown.
+//!
+//! A CronJob creates a CretoBackup on schedule, which goes from Pending through Running and
+//! Verifying to Completed, or ends as Failed. A backup cannot be verified at the moment for which
+//! it is scheduled, so it is late only after a grace period, whose length depends on why it is
+//! missing. The end of that period is the deadline.
 
 use super::rereads;
 use crate::cluster::backups::{
@@ -14,7 +19,8 @@ use crate::cluster::backups::{
 use cretoai_crds::{Backup, CretoBackup, LastBackup, conditions::Rejection};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-/// How long after its scheduled time a backup may be missing. It covers a change to winter time.
+/// How long after its scheduled time a backup may be missing for no known cause. It covers the hour
+/// that a change to winter time adds.
 const GRACE: SignedDuration = SignedDuration::from_mins(90);
 /// How long a backup may be missing for a known cause. It lets a transient cause clear.
 const GRACE_WITH_CAUSE: SignedDuration = SignedDuration::from_mins(5);
@@ -56,8 +62,8 @@ impl Health {
         Self { finding: Some(("False", "ReconcileFailed", message)), ..self }
     }
 
-    /// Returns this health after a failure to observe the backups. It stays valid until its
-    /// deadline.
+    /// Returns this health after a failure to read the backups. It stays valid until its deadline,
+    /// and becomes a failure after that, because nothing shows that the next backup was made.
     #[must_use]
     pub fn unobserved(self, error: &str, now: Timestamp) -> Self {
         if self.deadline.is_some_and(|deadline| now > deadline) {
@@ -77,6 +83,8 @@ fn lateness(due: &NextBackup, unfinished: Option<&CretoBackup>) -> (Timestamp, S
     let blocked = status.and_then(|status| status.blocked_since.as_ref());
     let phase = unfinished.map(phase).unwrap_or_default();
 
+    // `name` is set if a backup is unfinished. The cases are: it is blocked, it is at work, the
+    // schedule cannot create one for a known cause, it has not started, and there is none.
     let (from, grace, cause) = match (name, blocked, &due.cause) {
         (Some(name), Some(since), _) => {
             let cause = format!("backup {name} is blocked: {}", message.unwrap_or_default());
@@ -107,7 +115,7 @@ pub(in crate::cluster::status) fn rejection(backup: &CretoBackup) -> Option<Reje
 }
 
 /// Returns the health of the `backups` of a cluster with the chain `chain_id`. `due` is the next
-/// scheduled backup, if there is one.
+/// scheduled backup, if there is one. Without a `spec`, the cluster has no backups to rate.
 #[must_use]
 pub fn evaluate(
     spec: Option<&Backup>,
@@ -137,8 +145,9 @@ pub fn evaluate(
         |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
 
-    // The newest verification also reports on older objects in the bucket: whether their periodic
-    // re-read is overdue, and whether records are missing.
+    // The newest verification also reports on older objects in the bucket. Each verification reads
+    // a share of them again, to notice damage. It says whether that re-read is overdue, and whether
+    // records are missing.
     let last_name = last.as_ref().map(|last| &last.name);
     let newest = ours().find(|backup| backup.metadata.name.as_ref() == last_name);
     let newest = newest.and_then(|backup| backup.status.as_ref());
@@ -164,6 +173,7 @@ pub fn evaluate(
     } else if let Some(cause) = overdue {
         ("False", "RereadOverdue", format!("{cause}; {last_verified_note}"))
     } else if let Some(LastBackup { name, sequence, .. }) = &last {
+        // The message notes if the archive has grown so large that re-reads take longer than usual.
         let period = newest.and_then(|status| rereads::stretched(spec, status));
         let period = period.map(|period| format!("; {period}")).unwrap_or_default();
         let message = format!("backup {name} is verified up to sequence {sequence}{period}");

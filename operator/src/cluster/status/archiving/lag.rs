@@ -20,7 +20,8 @@ use k8s_openapi::{
 use serde::Deserialize;
 use std::ops::Deref;
 
-/// The response of an archiver.
+/// The response of an archiver. It dereferences to its `status`, which has the chain's ID, the last
+/// archived sequence, the archiver's own idea of its lag, and its last error.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Report {
     #[serde(flatten)]
@@ -28,7 +29,8 @@ pub(crate) struct Report {
     /// The codes of the problems that degrade the archive.
     #[serde(default)]
     problems: Vec<String>,
-    /// The expired records that only the trash has.
+    /// The records that have expired, that is, exceeded their age limit in the bucket, and that
+    /// only its trash directory still has.
     trash: Option<TrashStatus>,
     #[serde(rename = "oldestRecord")]
     oldest_record: Option<OldestRecordStatus>,
@@ -53,7 +55,7 @@ pub(crate) struct ArchiverObservation {
     pub(crate) cause: Option<String>,
     /// A remark for the message of the condition that does not make it False.
     pub(crate) note: Option<String>,
-    /// Whether a pod has received the history of the oldest earlier destination.
+    /// Whether a pod has copied the records of the oldest earlier destination into the present one.
     pub(crate) has_history: bool,
     /// The pods' reports about anchors, the hashes of the chain that witnesses cosign.
     pub(crate) anchors: Vec<anchors::Report>,
@@ -67,13 +69,15 @@ pub(crate) struct Lag {
     pub(crate) status: ArchiveStatus,
     /// Whether an archiver has reported a sequence in this check.
     pub(crate) is_reported: bool,
-    /// A final sequence that the archive lacked, and when the operator first saw it.
+    /// A sequence that the validators had reached and the archive lacked, and when the operator
+    /// first saw it.
     pending: Option<(i64, Timestamp)>,
     /// The permitted lag in seconds, unless no archiver is meant to run.
     limit: Option<i64>,
     /// The condition ContinuousArchiving.
     finding: Finding,
-    /// The condition HistoryAvailable, if the spec enables the history reader.
+    /// The condition HistoryAvailable, if the spec enables the history reader, a pod that serves
+    /// old records from the bucket.
     history: Option<Finding>,
     /// The condition Witnessed, if the spec enables anchoring.
     witnessed: Option<Finding>,
@@ -98,6 +102,8 @@ impl Lag {
             previous.unwrap_or(ArchiveStatus { place: location, ..ArchiveStatus::default() });
         let mut reports = observed.reports;
         reports.retain(|report| cluster.status.chain_id.as_ref() == Some(&report.chain_id));
+        // Several pods may report while one replaces another. The least lag counts, and an unknown
+        // lag sorts last.
         let best = reports.iter().min_by_key(|report| report.lag_seconds.unwrap_or(u32::MAX));
 
         let mut pending = before.and_then(|before| before.pending);
@@ -110,6 +116,8 @@ impl Lag {
         let limit = i64::from(spec.max_lag_seconds);
         let cause = best.and_then(|report| report.error.clone()).or(observed.cause);
 
+        // No archiver is meant to run while hibernation has stopped all pods, or before there is a
+        // chain.
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
         status.problems = match best {
             Some(report) if !is_stopped => report.problems.clone(),
@@ -145,8 +153,10 @@ impl Lag {
     /// Reports that the earlier destination at `location` is still needed, because its history has
     /// not been copied yet.
     ///
-    /// Two problems take precedence. After a rollback, when most validators lack an archived
-    /// record, nothing is changed. An archive that lags keeps its reason, and gains the message.
+    /// The condition becomes False with the reason ReceivingHistory, unless one of two problems
+    /// takes precedence. After a rollback, when most validators lack an archived record, nothing is
+    /// changed. If the archive lags, the condition keeps its status and reason, and only gains the
+    /// message.
     pub(crate) fn await_history(&mut self, location: &str) {
         let is_current =
             self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
@@ -160,6 +170,7 @@ impl Lag {
             problems.push(RECEIVING_HISTORY.to_owned());
         }
 
+        // The message of a degraded archive begins with this prefix, so it moves to the new front.
         let prefix = if problems.is_empty() { "" } else { DEGRADED_PREFIX };
         *message = format!(
             "{prefix}do not retire {location} until its history is copied; to give that up, \
@@ -183,8 +194,8 @@ impl Lag {
         !self.status.problems.is_empty()
     }
 
-    /// Returns `archivedUntil` in Unix seconds (or 0) and the permitted lag, while an archiver
-    /// should run.
+    /// Returns `archivedUntil` in Unix seconds and the permitted lag, while an archiver should run.
+    /// The time is 0 if nothing is archived yet.
     pub(crate) fn metrics(&self) -> Option<(i64, i64)> {
         let until = self.status.archived_until.as_ref().map_or(0, |time| time.0.as_second());
         Some((until, self.limit?))
@@ -211,6 +222,9 @@ impl Lag {
 /// The archiver's own lag is not enough. While the archive lacks a sequence that the validators
 /// have reached, the lag counts at least from when the operator first saw that. `pending` carries
 /// that sequence and time from check to check. `chain_sequence` is the validators' newest one.
+///
+/// For example, the validators are at 100 at 12:00, and the archive stays at 90. Then
+/// `archivedUntil` does not pass 12:00, even if the archiver goes on reporting a lag of zero.
 fn update_archived_until(
     status: &mut ArchiveStatus,
     pending: &mut Option<(i64, Timestamp)>,
@@ -221,7 +235,8 @@ fn update_archived_until(
     let Some((sequence, lag)) = report.sequence.zip(report.lag_seconds) else { return };
     let sequence = i64::try_from(sequence).unwrap_or(i64::MAX);
 
-    // The earlier entry stays until the archive has its sequence. Then the newest one follows.
+    // `pending` stays until the archive has its sequence. Then the validators' newest sequence
+    // takes its place, if the archive lacks that one.
     let reached = chain_sequence.map(|reached| (reached, now));
     let unarchived = [*pending, reached]
         .into_iter()
@@ -252,7 +267,8 @@ fn describe(status: &ArchiveStatus, note: Option<String>) -> String {
 }
 
 /// Returns ContinuousArchiving while the chain runs. `best` is the report with the least lag, and
-/// is absent if no archiver has responded. `cause` is an error of the archiver or of its pod.
+/// is absent if no archiver has responded. `cause` is an error of the archiver or of its pod, and
+/// `state` is the text that says how far the archive reaches.
 ///
 /// An error with a problem code makes the condition False at once. Any other error does so only if
 /// the lag exceeds `limit`, in seconds, or is unknown.

@@ -18,6 +18,10 @@ use kube::ResourceExt;
 use serde_json::Value;
 
 /// Returns the health of the backups, with the cause if a scheduled one is missing.
+///
+/// `runs` has the CronJob's Jobs, and the failure to create one, if there was any. The next backup
+/// is the first scheduled one after the newest that is verified (read back from the bucket and
+/// checked).
 pub(crate) fn assess(
     cluster: &Cluster,
     cron_job: Option<&Value>,
@@ -29,7 +33,9 @@ pub(crate) fn assess(
     let chain_id = cluster.status.chain_id.as_deref();
     let since = newest_verified(spec, chain_id, backups).map(|backup| backup.time.0);
 
-    // Hibernation excuses only a backup that fell due after the pods had stopped.
+    // Hibernation (`spec.hibernate`) stops all pods, and with them the backups. It excuses only a
+    // backup that fell due after the pods had stopped, so that it hides none that was already
+    // missing.
     let hibernated = cluster.condition(condition::HIBERNATED);
     let is_excused = |at: Timestamp| {
         cluster.spec.hibernate
@@ -56,12 +62,16 @@ fn cause(cluster: &Cluster, runs: &ScheduleRuns, since: Option<Timestamp>) -> Op
 
     let is_later = |run: &&ObservedJob| run.job.creation_timestamp().map(|time| time.0) > since;
     let mut jobs = runs.jobs.iter().filter(is_later).peekable();
+    // Without a Job, the only cause that can be known is that the CronJob failed to create one.
     if jobs.peek().is_none() {
         let key = schedule::key(cluster);
         let message = runs.create_failure.as_ref()?;
         return Some(Failure::of_creation(&format!("the Jobs of {key}"), message).message);
     }
 
+    // A Job that has succeeded has created its CretoBackup. One that still runs is the cause if its
+    // container has exited with an error and was restarted, or if a blocker keeps its pod from
+    // starting.
     jobs.find_map(|job| {
         let name = job.job.name_any();
         let blocker = job.blocker.as_ref().map(|blocker| &blocker.message);

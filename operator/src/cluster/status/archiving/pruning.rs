@@ -3,6 +3,10 @@
 //! Pruning deletes old records from the validators' volumes. With `requireArchived`, a node prunes
 //! only up to the watermark, which the operator sends to tell it how far verified backups reach.
 //! The condition comes from the nodes' responses to that.
+//!
+//! A backup is verified once it has been read back from its destination, a bucket. The archiver,
+//! which uploads new records between backups, sends watermarks too. True is the unhealthy status:
+//! nodes then keep more than `spec.storage.records` allows.
 
 use crate::{
     cluster::{Finding, plan::components::watermark},
@@ -27,6 +31,8 @@ pub(in crate::cluster::status) fn finding(
                    spec.storage.records.requireArchived to false to delete them for good";
         return Some(("True", "NoBackups", message.to_owned()));
     }
+    // In the next two cases the operator sends no watermark. A generated key that no person has
+    // saved would be lost with the namespace, and the backups that it encrypts could not be read.
     if cluster.has_unsaved_key() {
         let message =
             "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
@@ -46,10 +52,13 @@ pub(in crate::cluster::status) fn finding(
 fn evaluate(nodes: &[(String, PruningStatus)]) -> Finding {
     let blocked: Vec<&str> =
         nodes.iter().filter(|(_, node)| node.blocked).map(|(name, _)| name.as_str()).collect();
-    // A node refuses a watermark from a destination that lacks its history. It may refuse that of
-    // an older backup and accept the archiver's, so only nodes without any watermark count here.
+    // A node that has pruned against one destination refuses a watermark from another, unless that
+    // has received the first one's records. It may refuse the watermark of an older backup and
+    // accept the archiver's, so only nodes without any watermark count here.
     let unarchived = nodes.iter().map(|(_, node)| node).filter(|node| node.archived.is_none());
 
+    // `refusal` returns advice if any of these nodes has refused. Only that fact is used, because
+    // the message here names the fix in terms of the spec.
     if PruningStatus::refusal(unarchived).is_some() {
         let message = "pruning waits, because the destination lacks the history of the earlier one; run \
                    `cretoai-backup copy` and make a backup, or list that one in \

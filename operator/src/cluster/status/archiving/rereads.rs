@@ -5,6 +5,10 @@
 //! so that all are read within a period (`rereadWithinDays`). The share is capped
 //! (`rereadLimitMb`). An archive outgrows the two defaults at 448 GiB, which is no fault: the limit
 //! then stretches the period. Only a period that the user has set can be overdue.
+//!
+//! A verification is the Job that reads a new backup back from the bucket, and the archive is all
+//! that the bucket holds. The defaults are 7 days and 64 GiB, so with daily backups 7 times 64 GiB
+//! are read in time.
 
 use crate::{
     resources::backup::jobs::{REREAD_DAYS, REREAD_LIMIT_MB},
@@ -14,7 +18,8 @@ use crate::{
 use cretoai_crds::{Backup, CretoBackupStatus};
 use k8s_openapi::jiff::Timestamp;
 
-/// The scheduled times that are averaged. They cover whole weeks of a schedule for working days.
+/// The number of intervals of a cron schedule that are averaged. 35 runs are whole weeks, both of a
+/// daily schedule and of one for working days.
 const SAMPLED_RUNS: u32 = 35;
 const DAY_SECONDS: u64 = 86_400;
 const MIB: i64 = 1 << 20;
@@ -41,12 +46,17 @@ pub(in crate::cluster::status) fn stretched(
         return None;
     }
 
+    // If the verification left nothing unread, the default period holds.
     let unread = status.reread_overdue_bytes?;
     let limit = i64::from(spec.reread_limit_mb.unwrap_or(REREAD_LIMIT_MB)).max(1) * MIB;
-    // The size of a backup leaves out the records that only earlier chains have.
+    // The size of a backup leaves out the records that only earlier chains have, from which this
+    // one was restored. But the archive has at least what was left unread, plus the `limit` that
+    // was read.
     let size = status.size_bytes.unwrap_or_default().max(unread.saturating_add(limit));
+    // So many verifications read everything once.
     let runs = size.unsigned_abs().div_ceil(limit.unsigned_abs());
 
+    // This is only the time from which the schedule is sampled, so any default will do.
     let since = status.verified_at.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     let period = match spec.schedule.as_deref().and_then(|text| interval_seconds(text, since)) {
         Some(seconds) => {
@@ -62,7 +72,8 @@ pub(in crate::cluster::status) fn stretched(
     ))
 }
 
-/// Returns the average time between two runs of a schedule.
+/// Returns the average seconds between two runs of a schedule, which is either `@every` with an
+/// interval, or a cron expression whose runs after `since` are sampled.
 fn interval_seconds(text: &str, since: Timestamp) -> Option<u64> {
     if let Some(interval) = schedule::interval(text) {
         return Some(interval.as_secs().unsigned_abs());

@@ -1,11 +1,14 @@
 //! Derives `status.successors` and the condition Superseded, with the status of the components.
 //!
 //! A successor is a chain that was restored from this cluster's backups, and so replaces its chain.
-//! It is authentic if the backup key vouches for it, and abandoned if the spec gives it up. With
-//! the fence enabled, the gateways refuse writes once there is an authentic successor.
+//! It is authentic if a holder of the backup key wrote it; otherwise any writer of the bucket may
+//! have. It is abandoned if `spec.backup.abandonedChains` lists it. The fence is an option of the
+//! gateways, the pods that serve clients: they refuse writes once there is an authentic successor,
+//! because that chain would lack them.
 //!
-//! The archiver searches the bucket, and the gateways query it themselves, so their fence also
-//! works without an operator. This module only reports and remembers what they say.
+//! The archiver, the pod that uploads new records, searches the bucket for successors. The gateways
+//! query the archiver themselves, so their fence also works without an operator. This module only
+//! reports and remembers what they say.
 
 use crate::{
     cluster::{Finding, snapshot::Snapshot},
@@ -17,7 +20,8 @@ use cretoai_crds::{MAX_SUCCESSORS, Successor};
 /// The archiver's response at [`SUCCESSORS_PATH`].
 type Report = cretoai_control::archiver::SuccessorReport<Successor>;
 
-/// Returns the reports of the archivers of the cluster's chain.
+/// Returns the reports of the archivers of the cluster's chain. A pod that cannot be read is left
+/// out.
 fn reports(cluster: &Cluster, snapshot: &Snapshot) -> Vec<Report> {
     let pods = snapshot.pods(&selector(&cluster.names, "archiver")).into_iter().flatten();
     let reports = pods.filter_map(|pod| snapshot.report::<Report>(pod, SUCCESSORS_PATH).ok()?);
@@ -43,6 +47,9 @@ pub(in crate::cluster::status) fn unknown(
 
 /// Returns the successors that an archiver reports, the authentic ones first. With a fence, an
 /// authentic one among the `known` stays until it is abandoned, even if the bucket loses it.
+///
+/// `known` is the previous list. Returns `None` if no archiver has completed a search, and takes
+/// the longest list if several have.
 pub(in crate::cluster::status) fn reported(
     cluster: &Cluster,
     snapshot: &Snapshot,
@@ -59,6 +66,7 @@ pub(in crate::cluster::status) fn reported(
         successors.push(successor.clone());
     }
 
+    // False sorts first, so the limit drops abandoned successors first, and then unauthentic ones.
     successors.sort_by_key(|successor| (is_abandoned(cluster, successor), !successor.authentic));
     successors.truncate(MAX_SUCCESSORS);
     Some(successors)
@@ -78,6 +86,7 @@ pub(in crate::cluster::status) fn finding(
     let active = successors.iter().filter(|successor| !is_abandoned(cluster, successor));
     let Successor { chain_id, authentic } = active.min_by_key(|successor| !successor.authentic)?;
 
+    // A cluster that hibernates has stopped all its pods, so it accepts no writes anyway.
     let (reason, consequence) = if cluster.hibernates() {
         ("Hibernated", "do not resume this one")
     } else if !authentic {
