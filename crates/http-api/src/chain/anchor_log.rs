@@ -4,6 +4,9 @@
 //! that cosigns the log of anchors, so that the history cannot be rewritten unnoticed. The
 //! *archiver*, the process that copies the ledger to an object store, keeps that log. The anchors
 //! carry their own proofs, so nothing is checked here.
+//!
+//! Only a *gateway* (the proxy in front of the ledger's nodes) that was given the archiver's
+//! address can relay the log. Any other server responds with 404.
 
 use crate::{
     backend::{
@@ -49,8 +52,9 @@ struct RangeQuery {
     cursor: Option<String>,
 }
 
-/// Validates the query, and returns the path to request from the archiver. Equal ends request the
-/// anchors around an instant.
+/// Validates the query, and returns the path to request from the archiver. Unlike in a search,
+/// `since` may equal `until`, which requests the anchors around that instant. Without `since`, the
+/// period starts at 0.
 fn archiver_path(query: &RangeQuery) -> Result<String, ApiError> {
     let ends = [("since", query.since.as_deref()), ("until", query.until.as_deref())];
     let [since, until] = period_or_instant(ends, unix_ms())?;
@@ -96,6 +100,7 @@ async fn witnessed_anchors(
     let response = archiver.get(&path, TIMEOUT).await.map_err(failed)?;
 
     let next = response.header(Cursor::HEADER).map(|next| (Cursor::HEADER, next.to_owned()));
+    // The body counts against the caller's share of the server's memory until it is read.
     let body = api.charged_body(caller, response.octets().map_err(failed)?.into())?;
     let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((content_type, AppendHeaders(next), body).into_response())

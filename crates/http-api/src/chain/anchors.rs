@@ -3,10 +3,17 @@
 //! A *record* is one of the ledger's batches of *payloads* (clients' bytes), numbered by
 //! *sequence*. An auditor's *monitor* polls for *anchors*: a record's time and its *chain hash*,
 //! which covers all history up to it. The proof is the record's header with the *receipt* (signed
-//! proof) of a payload that *executed* (took effect) in it.
+//! proof) of a payload that *executed* (took effect) in it. The receipt carries the nodes'
+//! signatures, and the header ties the chain hash to the time.
 //!
-//! An *extract*, the proof of all payloads of a topic in a period, needs an executed payload after
-//! that period. *Closing* a period on a quiet ledger submits an empty one, the *marker*.
+//! An *extract*, the proof of all payloads of a *topic* (a label) in a period, needs an executed
+//! payload after that period. A quiet ledger may have none, so `POST /v1/periods:close` *closes*
+//! the period:
+//!
+//! 1. If a payload has executed at or after the period's end, nothing is left to do.
+//! 2. Otherwise the server submits a payload without content, the *marker*, and waits until it has
+//!    executed.
+//! 3. It checks again, and repeats this a few times if necessary.
 
 use crate::{
     backend::{
@@ -46,9 +53,10 @@ use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The least time between two markers of one server. It is limited because callers need not have
-/// the role `submit`.
+/// The least time between two markers of one server. A caller may close periods without the
+/// permission to write (the role `submit`), so it must not be able to flood the ledger.
 const MARKER_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request waits for one marker to execute.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a marker expires unless it has executed.
 const MARKER_VALIDITY_MS: u64 = 10_000;
@@ -93,10 +101,14 @@ async fn anchor(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let (sequence, payload) = if text.as_ref().is_ok_and(|Path(text)| text == "latest") {
-        // Monitors poll for `latest`. From now on, extracts get a margin that includes an anchor.
+        // Monitors poll for `latest`. From now on, this server's extracts by default reach far
+        // enough past their period (the *margin*) to include a record that a monitor has seen.
         api.is_monitored.store(true, Ordering::Relaxed);
-        // A server that is catching up turns "not found" into "not current".
+        // A server that is behind the cluster cannot know that something does not exist. `absence`
+        // is a function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
         let absence = api.absence()?;
+        // No record follows the newest, so `last_record` searches backwards from there for one that
+        // executed a payload.
         let (record, id) =
             last_record(&api, api.ledger.first()?, newest(&api)?.next()).await.map_err(absence)?;
         (Sequence(record.sequence), Some(id))
@@ -110,8 +122,8 @@ async fn anchor(
         (sequence, executed_in(&record))
     };
 
-    // A payload that was executed twice has the receipt of its first record, which proves nothing
-    // about this one.
+    // Receipts are looked up by payload id. If the payload also executed in an earlier record, the
+    // receipt is from that record, proves nothing about this one, and is dropped.
     let receipt = match payload {
         Some(id) => {
             Some(await_receipt(&api, id).await?).filter(|receipt| receipt.sequence == sequence)
@@ -125,13 +137,20 @@ async fn anchor(
 }
 
 /// Builds a record's header from the frames of an extract, because older nodes serve those too.
+///
+/// An extract encodes a record as one frame with its `RecordHead`, followed by one frame for the
+/// outcome of each payload. Each frame starts with its length, the `u32`. The head lacks only the
+/// Merkle root of those outcomes, which is computed here.
 async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, ApiError> {
+    // An extract has the outcomes of all topics, and the content of one. The content is not needed,
+    // so this names the markers' topic, which has almost none.
     let scope = Scope { topic: marker_topic()?, since_ms: 0, until_ms: None };
     let damaged = || ApiError::internal(format!("record {sequence} has a malformed frame"));
     let mut cursor = Some(Cursor { sequence, frames: 0, last: sequence });
     let mut head = None;
     let mut hashes = Vec::new();
 
+    // A large record takes several pages, of which only the first has the head.
     while let Some(position) = cursor {
         let page = api.ledger.extract_page(scope.clone(), position).await?;
         let mut frames = page.bytes.as_slice();
@@ -181,22 +200,27 @@ async fn close_period(
 ) -> Result<Response, ApiError> {
     let Query(CloseQuery { until, since }) = query.map_err(bad_query)?;
     let now_ms = unix_ms();
-    // A fraction of a millisecond rounds up, as in an extract.
+    // `parse_at` rounds a fraction of a millisecond up, as in an extract, which is why the check
+    // below allows 1 ms. `time` is the fallback, and words the error.
     let until_ms = parse_at(&until, now_ms).or_else(|_| time("until", &until))?;
     let since_at = |now_ms| period([("since", since.as_deref()), ("until", None)], now_ms);
     let [since_ms, _] = since_at(now_ms)?;
-    // Only a relative start, which another clock resolves differently, is returned to the caller.
+    // Only a relative start, such as `1h`, is returned to the caller. It is recognized by the
+    // different time that it gives with another clock, here 0.
     let is_since_relative = since_at(0) != since_at(now_ms);
     let since_ms = if is_since_relative { since_ms } else { None };
     if until_ms > now_ms + 1 {
         return Err(bad("until", &until, "a time that has passed"));
     }
 
-    // An extract would resolve a relative time anew, to one that is not closed.
+    // The response has the absolute times. A request for an extract with `until=1h` would resolve
+    // that anew, to a later time that is not closed.
     let mut times = format!("until={until_ms}");
     times.extend(since_ms.map(|ms| format!("&since={ms}")));
     let closed = (StatusCode::NO_CONTENT, [("x-creto-times", times)]);
 
+    // The mutex holds the earliest time for the next marker. It stays locked until the request
+    // ends, so concurrent requests wait and can then be closed by the same marker.
     let mut next_marker = api.next_marker.lock().await;
     // One marker may not suffice: the node that stamps its record may have a slower clock than this
     // server, and a gateway learns of that record late.
@@ -210,6 +234,7 @@ async fn close_period(
         }
 
         *next_marker = Instant::now() + MARKER_INTERVAL;
+        // The random key gives each marker its own id, so that none counts as a duplicate.
         let marker = Payload {
             key: rand::random(),
             valid_until_ms: api.live.time_ms()? + MARKER_VALIDITY_MS,
@@ -223,6 +248,8 @@ async fn close_period(
 
 /// Returns whether a payload has executed at or after `until_ms`.
 async fn is_closed(api: &Api, until_ms: u64) -> Result<bool, ApiError> {
+    // `end` is the first record at or after that time. With equal bounds, `last_record` searches
+    // only from there on, and fails with `period_not_reached` if it finds no executed payload.
     let end = api.ledger.first_since(api.ledger.first()?, until_ms).await?;
     match last_record(api, end, end).await {
         Err(error) if error.code() == "period_not_reached" => Ok(false),

@@ -6,8 +6,13 @@
 //! one. An *epoch* is a period with fixed *validators* (voting nodes). It ends with a *step*: a
 //! certificate by which they sign the final state and name their successors.
 //!
-//! These routes name their chain in the path. An older server would ignore a parameter, and respond
-//! with the epochs of its own chain.
+//! A step has the hash of the history up to the epoch's last record, but not that record's time.
+//! The route `.../end` serves the record's header, which has the time and leads to that hash. A
+//! client keeps steps in a *trust file* to verify proofs offline, and a *timed* one also has these
+//! headers.
+//!
+//! These routes name their chain in the path, because an older server would ignore a query
+//! parameter, and respond with the epochs of its own chain.
 
 use crate::{
     backend::{
@@ -85,8 +90,10 @@ async fn list_chain_epochs(
     query: Result<Query<ChainEpochsQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
+    // A path that axum rejects becomes the empty text, which then fails as an invalid chain id.
     let chain_id = chain_id(&path.map(|Path(text)| text).unwrap_or_default())?;
     let Query(query) = query.map_err(bad_query)?;
+    // Unknown parameters are ignored, but this rejects one that looks like a misspelt known one.
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
 
@@ -119,10 +126,12 @@ async fn epoch_end(
     path: Result<Path<(String, String)>, PathRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
+    // As above, a rejected path fails as an invalid chain id.
     let (chain, epoch) = path.map(|Path(texts)| texts).unwrap_or_default();
     let chain_id = chain_id(&chain)?;
     let epoch = Epoch(number("epoch", &epoch, 0..=MAX_INTEGER)?);
 
+    // The page starts at `epoch`, so its first step is the one that ends that epoch.
     let Some(step) = steps_of(&api, chain_id, epoch).await?.into_iter().next() else {
         let detail = format!("this server knows no end of epoch {epoch}");
         let error = ApiError::new(StatusCode::NOT_FOUND, "unknown_epoch", detail);
@@ -131,6 +140,8 @@ async fn epoch_end(
 
     let sequence = step.certificate.state.sequence;
     let end = step.certificate.state;
+    // A server keeps this header when it deletes (prunes) the record. If it lacks it all the same,
+    // the *history reader*, which serves old records from the archive, may have it.
     let Some(record) = api.ledger.epoch_end_record(chain_id, end).await? else {
         let detail = format!("this server lacks record {sequence}, which ends epoch {epoch}");
         let error = ApiError::new(StatusCode::GONE, "pruned", detail).field("epoch");

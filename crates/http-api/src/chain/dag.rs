@@ -5,6 +5,9 @@
 //! newest of a lane. A *record* is one numbered decision of the validators: its *cut* has one tip
 //! per lane, and *orders* all vertices up to them. The validators are fixed during an *epoch*, and
 //! the *genesis* file names the first ones.
+//!
+//! A vertex has two kinds of edge: to its *parent*, the previous vertex of its lane, and *links* to
+//! vertices of other lanes.
 
 use crate::{
     backend::{
@@ -65,10 +68,15 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
     }
 
     let missing = || ApiError::not_ready("this server cannot read its newest record yet");
+    // The cut is in the record's *proposal*, which the validators voted on. The record itself is
+    // read only for its epoch.
     let cut = api.ledger.proposal(newest).await?.ok_or_else(missing)?.cut;
     let record = api.ledger.records(newest, 1, None).await?.records.pop().ok_or_else(missing)?;
 
-    // The cut lists the lanes of the record's epoch, which may have ended with it.
+    // The cut has one tip for each validator of the record's epoch, in their order, but does not
+    // name them. That epoch may have ended with the record, so the current validators may be
+    // others. The genesis names those of epoch 0, and the end of each epoch names those of the
+    // next.
     let validators = match record.epoch.checked_sub(1) {
         None => genesis.validators(),
         Some(previous) => {
@@ -77,6 +85,7 @@ async fn list_tips(api: Api) -> Result<Json<TipList>, ApiError> {
         }
     };
 
+    // `VertexLink::to` gives `None` for a lane that has no vertex yet.
     let tips = validators.ids().zip(cut).filter_map(|(author, tip)| VertexLink::to(author, tip));
     Ok(Json(TipList { sequence: newest.0, tips: tips.collect() }))
 }
@@ -108,8 +117,11 @@ async fn one_vertex(
     let Path((author, height)) = path.map_err(bad_path)?;
     let (lane, height) = vertex(&format!("{author}/{height}"))?;
 
-    // A server that is catching up turns "not found" into "not current".
+    // A server that is behind the cluster cannot know that something does not exist. `absence` is a
+    // function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
     let absence = api.absence()?;
+    // `ordered` is the number of the record that ordered the vertex, or the one after the newest if
+    // none has yet. `is_kept` fails if retention has deleted that record.
     let ordered = api.ledger.ordered(lane, height).await?;
     is_kept(&api, "height", Some(ordered))?;
     let newest = *api.ledger.newest()?.borrow();

@@ -104,6 +104,7 @@ async fn genesis(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    // Without `chain`, or with the server's own id, the response is the server's own genesis.
     let genesis = match query.chain.as_deref().map(chain_id).transpose()? {
         Some(chain) if chain != own_genesis(&api)?.chain_id() => {
             let older = api.ledger.older_genesis(chain).await?;
@@ -139,6 +140,7 @@ async fn list_epochs(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    // Unknown parameters are ignored, but this rejects one that looks like a misspelt known one.
     check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
 
@@ -161,10 +163,12 @@ async fn list_epochs(
     )
 )]
 async fn list_validators(api: LiveApi) -> Result<Json<ValidatorList>, ApiError> {
-    // A server that does not follow the chain yet only knows validators of earlier epochs.
+    // `time_ms` is called only for its error: it fails while the server does not follow the running
+    // chain yet, and so may know only the validators of earlier epochs.
     api.live.time_ms()?;
 
-    // The end of the previous epoch names the validators. In the first epoch, the genesis does.
+    // The end of the previous epoch names the validators. `epochs` lists the ends from `before` on,
+    // so the last is the newest. In the first epoch the list is empty, and the genesis names them.
     let before = Epoch(api.ledger.status().epoch.saturating_sub(1));
     let validators = match api.ledger.epochs(before).await?.pop() {
         Some(end) => end.validators,

@@ -3,7 +3,8 @@
 //! An *erasure order* is a command, signed by the ledger's admins, that hides *entries* (stored
 //! events) from all reads or shows them again. It deletes nothing. Orders are themselves stored in
 //! the ledger under their own *topic* (label), so each has the *sequence* (number) of the *record*
-//! (batch) that holds it. The backend's *masks* are the orders in force.
+//! (batch) that holds it. The *masks* are the server's list of the valid orders, with the entries
+//! that they hide.
 
 use crate::{
     backend::{
@@ -70,13 +71,17 @@ async fn list_erasures(
     caller: Option<Extension<Caller>>,
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
+    // The parameter `chain` names the history to which `from` belongs, and a middleware has checked
+    // it. `ErasuresQuery` lists it only so that `deny_unknown_fields` accepts it.
     let Query(ErasuresQuery { from, to, .. }) = query.map_err(bad_query)?;
+    // This fails with 403 unless the caller may read the topic of the orders.
     readable_topic(Some(TOPIC), access.as_deref())?;
     let from = sequence("from", from.as_deref())?;
     let to = sequence("to", to.as_deref())?;
 
-    // The whole range must be here: neither deleted by retention, nor ahead of this server.
-    // A server that is catching up turns "not found" into "not current".
+    // The whole range must be here: neither deleted by retention, nor ahead of this server. If the
+    // server is behind the cluster, `absence` turns the 404 for a record that it lacks into a 503.
+    // A caller that accepts an outdated (*stale*) response gets a warning in `notices`.
     let absence = api.absence()?;
     let notices = api.stale_notices();
     let first = api.ledger.first()?;
@@ -88,9 +93,11 @@ async fn list_erasures(
         return Err(absence(ApiError::unknown_record(to).field("to")));
     }
 
+    // The masks are complete from the given record on, but may have orders outside the range.
     let masks = api.ledger.masks(from.unwrap_or(first)).await?;
     let range = from.map_or(0, |from| from.0)..=to.map_or(u64::MAX, |to| to.0);
     let orders = masks.orders().iter().filter(|order| range.contains(&order.sequence));
+    // `archived` tells how far backups reach, which only a node's control port reports.
     let list = OrderList { orders: orders.cloned().collect(), archived: None };
     Ok((notices.headers(), api.json(caller, &list)?).into_response())
 }

@@ -5,6 +5,9 @@
 //! hidden it. An *entry* is a payload that wraps an event, such as a log line. It holds the event
 //! itself, only its digest, or the ids of further payloads that hold its *parts*.
 //!
+//! Each payload may have a *topic*, a label on which read permissions depend. *Retention* deletes
+//! the oldest payloads. Parts are written before their entry, so an entry can outlive them.
+//!
 //! A large event is streamed part by part. Its last part is sent only if the whole event matches
 //! the entry's digest, so a complete response is always the right one.
 
@@ -52,7 +55,8 @@ fn not_found(code: &'static str, id: Hash, reason: &str) -> ApiError {
 
 /// Returns the content of an executed payload, or `None` if it is neither an entry nor a part.
 ///
-/// A payload whose topic the caller may not read gives the same error as an unknown one.
+/// A payload whose topic is not in `access` gives the same error as an unknown one. `allowed_by_id`
+/// checks that, and also stores the topic in `resolved` for a gateway's log of requests.
 async fn read_stored(
     api: &Api,
     id: Hash,
@@ -66,7 +70,8 @@ async fn read_stored(
         {
             Ok(read(&payload.data))
         }
-        // An executed payload without bytes has been erased.
+        // An executed payload without bytes has been erased. Only a caller that may read its topic
+        // learns that, so the topic is read from the ledger's record of the payload.
         Lookup::Void(position)
             if position.outcome == Outcome::Executed
                 && allowed_by_id(
@@ -77,6 +82,8 @@ async fn read_stored(
         {
             Err(erased(&id, &position))
         }
+        // The payload is pending, has not executed, or is forbidden. Despite its name,
+        // `hidden_payload` is the 404 for an unknown id, and has nothing to do with erasure.
         _ => Err(api.ledger.hidden_payload(id).await),
     }
 }
@@ -88,10 +95,14 @@ async fn part(
     id: Hash,
     access: Option<TopicGrant>,
 ) -> Result<Vec<u8>, ApiError> {
+    // `resolved` is `None`, because it is for the payload that the request names. A part that is
+    // unknown, deleted or no part at all counts as missing, and any other error is passed on.
     match read_stored(&api, id, access.as_ref(), None).await {
         Ok(Some(Stored::Part(part))) => Ok(part.data),
         Err(error) if error.status() != StatusCode::NOT_FOUND && !is_gone(&error) => Err(error),
         _ => {
+            // A node that is still copying older records may yet get the part, and responds with
+            // 503.
             api.check_backfill()?;
             let detail = format!("entry {entry} is incomplete: its part {id} is not here");
             Err(ApiError::new(StatusCode::NOT_FOUND, "missing_part", detail)
@@ -135,11 +146,13 @@ async fn get_entry(
         Content::Inline(event) => {
             return Ok((content_type, api.charged_body(caller, event)?).into_response());
         }
+        // The entry's topic is configured to store no events, only their digests.
         Content::Withheld => return Err(not_found("digest_only", id, "has only a salted digest")),
         Content::Parts { size, ids } => (size, ids),
     };
 
-    // The parts in flight count against the server's memory limit.
+    // The parts in flight count against the server's memory limit: those that are being read, and
+    // one that is being sent.
     let mut charge = api.responding.charge(caller_of(caller));
     if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
         return Err(ApiError::overloaded("this server holds too many unread responses"));
@@ -147,7 +160,9 @@ async fn get_entry(
     let reads =
         stream::iter(ids).map(move |part_id| part(api.clone(), id, part_id, access.clone()));
     let mut parts = reads.buffered(PART_READS).boxed();
-    // Retention deletes the first part first, and that can still be reported with a status.
+    // The first part is read before the response begins. It is the one that retention deletes
+    // first, and its absence can then still be reported with a status. A later failure can only
+    // abort the body.
     let first = parts.next().await.transpose()?.unwrap_or_default();
 
     let digest = entry.digest;

@@ -3,6 +3,9 @@
 //! A *validator* is a node that votes on the ledger's content (the *chain*). A piece of *evidence*
 //! is a pair of conflicting messages that one validator signed. The pieces are numbered from 0, in
 //! the order in which the chain counted them.
+//!
+//! The evidence is part of the running chain's state, so the handlers take a `LiveApi`. That
+//! extractor responds with 404 on a server that only reads the archive.
 
 use crate::{
     backend::{
@@ -69,10 +72,13 @@ async fn list_evidence(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    // Unknown parameters are ignored, but this rejects one that looks like a misspelt known one.
     check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=MAX_INTEGER))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
 
+    // If the server is behind the cluster and the caller has accepted that (`stale=true`), a header
+    // warns that newer evidence may be missing.
     let notices = api.stale_notices();
     let list = api.live.evidence(first, PAGE).await?;
     Ok((notices.headers(), api.json(caller, &list)?).into_response())
@@ -101,7 +107,8 @@ async fn one_evidence(
     let number = number("number", &text, 0..=MAX_INTEGER).map_err(|error| error.fix(hint))?;
     let first = usize::try_from(number).unwrap_or(usize::MAX);
 
-    // A server that is catching up turns "not found" into "not current".
+    // A server that is behind the cluster cannot know that something does not exist. `absence` is a
+    // function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
     let absence = api.absence()?;
     let list = api.live.evidence(first, 1).await?;
     let total = list.total;
@@ -114,6 +121,8 @@ async fn one_evidence(
         ));
     };
 
+    // A piece never changes within its chain. The tag includes the chain's id, because the same
+    // address may later serve another chain, for example after a restore from a backup.
     let etag = format!("\"{}-{number}\"", item.chain_id);
     let mut headers = HeaderMap::new();
     let value =

@@ -1,8 +1,9 @@
 //! `GET /v1/extracts/{topic}`: serves an *extract*, the file that proves all payloads of a topic in
 //! a period.
 //!
-//! The ledger (the *chain*) stores clients' *payloads* in *records*: hash-linked batches, numbered
-//! by *sequence*. An extract holds a run of consecutive records:
+//! The ledger (the *chain*) stores clients' *payloads*, each with an optional *topic* (a label), in
+//! *records*: hash-linked batches, numbered by *sequence*. An extract holds a run of consecutive
+//! records:
 //!
 //! ```text
 //! first record | records of the period | closing record | records of the margin
@@ -14,10 +15,18 @@
 //! The *receipt* (signed proof) of a payload in the last record vouches for the whole run, so that
 //! record must have *executed* (accepted) a payload.
 //!
+//! The *closing record* is the first one at or after `until` that executed a payload. The *margin*
+//! is an optional time by which the run goes on, so that it includes a record whose hash an auditor
+//! has noted independently.
+//!
+//! A record has receipts only once a quorum of nodes has signed a *checkpoint*, the state of the
+//! chain at or after that record. Until then the backend responds with `receipt_not_ready`.
+//!
 //! Names that end in `_ms` are times. Positions in the chain have the type `Sequence`.
 //!
-//! The first page fixes the records and has their receipt; the others hold frames. The server keeps
-//! no state between them, so any server can continue.
+//! The first page is the file's header: it fixes the first and the last record, and has the
+//! receipt. The other pages hold the records, encoded as *frames*. The cursor names the next frame
+//! and the last record. The server keeps no state between pages, so any server can continue.
 
 use crate::{
     backend::{
@@ -66,7 +75,8 @@ const MONITORED_MARGIN_MS: u64 = (15 + 5 + 1) * 60_000;
 /// A record has receipts once a quorum of nodes has certified it, normally within a second. A
 /// record that has none at this age may never get any.
 const STALLED_AFTER_MS: u64 = 5_000;
-/// The most records that a chain decides after its stable checkpoint, with the default window.
+/// The most records that a chain decides after its last signed checkpoint, with the default
+/// settings. At most this many of the newest records can lack receipts.
 const MAX_UNCERTIFIED: u64 = 256;
 /// How long the search for a provable record waits for one receipt. A backend would wait 1.5 s for
 /// a missing certificate, and clients give up after 4 s.
@@ -138,11 +148,13 @@ async fn extract(
 
     let Path(name) = topic.map_err(bad_path)?;
     let Query(query) = query.map_err(bad_query)?;
+    // Unknown parameters are ignored, but this rejects one that looks like a misspelt known one.
     check_spelling(&uri, EXTRACT)?;
     let topic = readable_topic(Some(&name), topics.as_deref())?;
     let topic = topic.ok_or_else(|| bad("topic", &name, "a topic"))?;
 
-    // All pages need one period, so the cursor of a relative one carries the first page's clock.
+    // All pages need the same period, but a relative one moves with the clock. Its cursor therefore
+    // ends in `@` and the time at which the first page resolved it.
     let pinned = query.cursor.as_deref().and_then(|text| text.split_once('@'));
     let now_ms =
         pinned.map_or_else(|| Ok(unix_ms()), |(_, ms)| number("cursor", ms, 0..=MAX_INTEGER))?;
@@ -152,6 +164,8 @@ async fn extract(
     let is_relative = period(ends, 0) != Ok([since, until_ms]);
     let clock = if is_relative { format!("@{now_ms}") } else { String::new() };
 
+    // The long form of the receipt includes all changes of the voting nodes, and the short form
+    // leaves them out.
     let form = Form::parse(query.form.as_deref())?;
     let margin = match query.margin.as_deref() {
         Some(text) => number("margin", text, 0..=MAX_MARGIN_MS)?,
@@ -160,8 +174,11 @@ async fn extract(
     };
 
     let mut notices = api.stale_notices();
-    // A server that is catching up turns "not found" into "not current".
+    // A server that is behind the cluster cannot know that something does not exist. `absence` is a
+    // function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
     let absence = api.absence()?;
+    // A request with a cursor gets frames, and one without gets the header. `Bounds::passed` drops
+    // an end that is in the future, as `first_page` does.
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
@@ -216,6 +233,8 @@ async fn first_page(
     let chains = lineage(api).await?;
     let oldest_held = api.ledger.first()?;
 
+    // Without `since`, the period starts with the oldest chain here. If that start has been
+    // deleted, it starts at 0, and `find_period_start` fails.
     let chain_start_ms = chain_start_ms(&chains, oldest_held);
     let since_ms = since_ms.or(chain_start_ms).unwrap_or(0);
     if let Some(until_ms) = until_ms
@@ -238,7 +257,8 @@ async fn first_page(
     };
 
     let (closing, mut receipt) = prove_last_record(api, period_start, period_end, notices).await?;
-    // A payload that was executed twice has the receipt of its first record.
+    // Receipts are looked up by payload id. If the payload also executed in an earlier record, the
+    // receipt is from that record, and does not vouch for this one.
     let is_receipt_of_other_record = receipt.sequence.0 != closing.sequence;
     // The header needs the genesis of each chain that the run touches.
     let has_first_genesis = chains.iter().any(|genesis| first_sequence(genesis) <= first_record);
@@ -254,9 +274,11 @@ async fn first_page(
     }
 
     let receipt = form.apply(api, receipt).await?;
+    // The header has the geneses of the chains before the receipt's own.
     let older = chains.iter().skip_while(|genesis| genesis.chain_id() != receipt.chain_id).skip(1);
     let scope = Scope { topic, since_ms, until_ms: closed_until_ms };
-    // The header says whether an erasure order hides a payload of the period.
+    // The header says whether an *erasure order*, by which the admins withhold content from all
+    // reads, hides a payload of the period.
     let proved_records = period_start..period_end.min(receipt.sequence.next());
     let has_hidden = api.has_hidden(&scope.topic, proved_records).await?;
 
@@ -279,6 +301,8 @@ fn first_sequence(genesis: &Genesis) -> Sequence {
 /// none. `None` means that no known chain begins there, so older records have been deleted.
 fn chain_start_ms(chains: &[Genesis], oldest_held: Sequence) -> Option<u64> {
     let genesis = chains.iter().find(|genesis| first_sequence(genesis) == oldest_held)?;
+    // `origin` is the point at which a restored chain continues the old one. A chain without one is
+    // the first, and covers all time from 0.
     Some(genesis.origin.as_ref().map_or(0, |origin| origin.time_ms.saturating_add(1)))
 }
 
@@ -331,8 +355,8 @@ async fn choose_first_record(
 
 /// Returns the record that ends the extract unless a margin follows, with a receipt for it.
 ///
-/// If the chain has stalled within the period, its newest records get no receipts. The extract then
-/// ends earlier, and `notices` gets a warning.
+/// If the chain has lost its quorum within the period (it has *stalled*), its newest records get no
+/// receipts. The extract then ends earlier, and `notices` gets a warning.
 async fn prove_last_record(
     api: &Api,
     period_start: Sequence,
@@ -342,6 +366,8 @@ async fn prove_last_record(
     let (record, id) = last_record(api, period_start, period_end).await?;
     let target = record.sequence;
 
+    // A stall is assumed only if no payload follows the period, and the newest one in it is old
+    // enough to have its receipt by now.
     let is_in_period = target < period_end.0;
     let may_have_stalled = unix_ms().saturating_sub(record.time_ms) > STALLED_AFTER_MS;
     let (record, receipt) = if is_in_period && may_have_stalled {
@@ -361,8 +387,9 @@ async fn prove_last_record(
     Ok((record, receipt))
 }
 
-/// Returns whether a record can start the extract (it precedes the period) or end it (it is not
-/// past the margin). Either needs an executed payload. `closing_ms` is the closing record's time.
+/// Returns `Start` if a record can start the extract (it precedes the period), and `End` if it can
+/// end it (it is not past the margin). Either needs an executed payload, and the callers skip any
+/// other result. `closing_ms` is the closing record's time.
 ///
 /// It assumes that the record is not the first of its chain; the callers handle that case.
 fn position(bounds: Bounds, record: &RecordView, closing_ms: Option<u64>) -> Position {
@@ -372,7 +399,8 @@ fn position(bounds: Bounds, record: &RecordView, closing_ms: Option<u64>) -> Pos
 }
 
 /// Searches backwards from `from` for a record that can start the extract. Returns `lowest` if it
-/// gets there, and `from` if it gives up earlier.
+/// gets there, and `from` if it gives up earlier. It gives up after `Bounds::MAX_SEARCHED` records;
+/// `from` precedes the period too.
 async fn find_start_record(
     api: &Api,
     bounds: Bounds,
@@ -420,7 +448,8 @@ async fn receipt_in_margin(
 
         match await_receipt(api, id).await {
             Ok(receipt) if receipt.sequence.0 == sequence => return Ok(Some(receipt)),
-            // A payload that was executed twice has the receipt of its first record.
+            // The payload also executed in an earlier record, whose receipt this is. The search
+            // goes on with the previous record.
             Ok(_) => {}
             Err(error) if error.code() == "receipt_not_ready" => break,
             Err(error) => return Err(error),
@@ -431,6 +460,9 @@ async fn receipt_in_margin(
 
 /// Returns `newest` with the receipt of its payload `id`, or else the last record from `start` on
 /// that has a receipt.
+///
+/// The request for the newest receipt and the search for an earlier one run concurrently. The
+/// result of the search is used only if that request fails with `receipt_not_ready`.
 async fn newest_provable(
     api: &Api,
     start: Sequence,
@@ -440,12 +472,15 @@ async fn newest_provable(
     let earlier = async {
         // With a quorum, the newest receipt arrives during this sleep, and no search is needed.
         tokio::time::sleep(PROBE_TIMEOUT).await;
+        // Proves the newest record up to `last` that executed a payload. Any error gives `None`.
         let prove = |last: u64| async move {
             let (record, id) = first_with_payload(api, (start.0..=last).rev()).await.ok()??;
             Some((record, *api.ledger.receipt(id).await.ok()?))
         };
 
-        // Binary search for the last record with a receipt. A timeout means that it has none yet.
+        // Binary search for the last record with a receipt. The backend waits for a missing
+        // receipt, so a timeout means that `middle` has none yet. Any timely result, even `None`,
+        // moves the search to newer records.
         let mut low = newest.sequence.saturating_sub(MAX_UNCERTIFIED).max(start.0);
         let mut high = newest.sequence;
         let mut found = None;
@@ -462,7 +497,8 @@ async fn newest_provable(
         if found.is_none() { prove(low).await } else { found }
     };
 
-    // The newest record's receipt is preferred, even if the search finishes first.
+    // The newest record's receipt is preferred, even if the search finishes first. `found` is
+    // `None` while the search is unfinished, and `Some(None)` if it has found nothing.
     let mut newest_receipt = api.ledger.receipt(id);
     let mut earlier = Box::pin(earlier);
     let (receipt, found) = tokio::select! {

@@ -97,14 +97,16 @@ async fn look_up(
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
 
-    // For a retry, a gateway sends the expiry time, which narrows the records that can hold the
-    // payload.
+    // When a client retries a submission, a *gateway* (the proxy in front of the nodes) looks the
+    // payload up, and sends its expiry time. That narrows the records that can hold the payload. It
+    // is only a hint, so a malformed value is ignored.
     let valid_until = headers.get(HistoryRange::VALID_UNTIL);
     let valid_until_ms = valid_until.and_then(|time| time.to_str().ok()?.parse().ok());
     let (position, payload) = match api.ledger.lookup(hash, valid_until_ms).await?.required()? {
         Lookup::Pending => {
             return Ok((StatusCode::ACCEPTED, Json(PayloadStatus::pending(&hash))).into_response());
         }
+        // `position` is the payload's place in its record, with its outcome.
         Lookup::Final { place: position, payload } => (position, Some(payload)),
         // The payload has an outcome, but its bytes are unavailable.
         Lookup::Void(position) => (position, None),
@@ -119,16 +121,23 @@ async fn look_up(
         }
         None => None,
     };
+    // `topics` are those that the caller may read. The check also stores the payload's topic in
+    // `resolved`, for a gateway's log of requests.
     if !allowed_by_id(topics.as_deref(), resolved.as_deref(), topic.as_deref()) {
-        // This is the error for an unknown id, and has nothing to do with erasure.
+        // Despite its name, this is the error for an unknown id, and has nothing to do with
+        // erasure.
         return Err(api.ledger.hidden_payload(hash).await);
     }
 
+    // Only a stored payload gets past this. A crowded one gets 202, because it may still execute,
+    // an expired one 410, and an early one 404.
     match position.outcome {
         Outcome::Executed | Outcome::Duplicate { .. } => {}
         Outcome::Crowded => {
             let word = OutcomeWord::from(position.outcome).as_str();
             let status = PayloadStatus::ordered(&hash, &position);
+            // `named` adds the payload's idempotency key and expiry time, with which the client can
+            // submit the same payload again.
             let status = match payload {
                 Some(payload) => status.named(payload.key, payload.valid_until_ms),
                 None => status,
@@ -140,6 +149,7 @@ async fn look_up(
         Outcome::Early => return Err(early_before(&hash, &position)),
     }
 
+    // A stored payload without bytes has been erased.
     let payload = payload.ok_or_else(|| erased(&hash, &position))?;
     let json = wants_json(&headers);
     let etag = if json { format!("\"{hash}-json\"") } else { format!("\"{hash}\"") };
@@ -147,6 +157,7 @@ async fn look_up(
         HeaderValue::from_str(text)
             .map_err(|error| ApiError::internal(format!("a header: {error}")))
     };
+    // The bytes never change, but they may be erased later, so a client has to revalidate them.
     let mut response_headers = HeaderMap::new();
     response_headers.insert(header::ETAG, header_value(&etag)?);
     response_headers.insert(header::CACHE_CONTROL, REVALIDATE);

@@ -51,9 +51,11 @@ async fn proposal(
     text: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let sequence = path_sequence(text)?;
+    // This fails if the record is so old that retention has deleted it here.
     check_retained(&api, sequence)?;
 
-    // A server that is catching up turns "not found" into "not current".
+    // A server that is behind the cluster cannot know that something does not exist. `absence` is a
+    // function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
     let absence = api.absence()?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;

@@ -64,8 +64,10 @@ impl Form {
         }
     }
 
-    /// Converts a receipt to this form. One from before a restore, and thus of an older chain,
-    /// keeps its epochs, which no route serves.
+    /// Converts a receipt to this form.
+    ///
+    /// A restore from a backup starts a new chain, with another id. A receipt from before a restore
+    /// belongs to the older chain, and stays long, because `/v1/epochs` does not serve its epochs.
     pub(crate) async fn apply(self, api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError> {
         if self == Self::Long {
             return if receipt.is_short() { add_epochs(api, receipt).await } else { Ok(receipt) };
@@ -81,8 +83,8 @@ impl Form {
 
 /// Adds the epoch chain to a short receipt, or fails if the result exceeds `MAX_RECEIPT`.
 ///
-/// The server remembers the first epoch whose chain is too large, so that later requests fail
-/// without reading it again.
+/// The server remembers in `oversized_epoch` the first epoch for which the epoch chain alone is too
+/// large. Later requests for that or any newer epoch then fail without reading it again.
 async fn add_epochs(api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError> {
     let epoch = receipt.epoch();
     if epoch.0 >= api.oversized_epoch.load(Ordering::Relaxed) {
@@ -91,6 +93,8 @@ async fn add_epochs(api: &Api, mut receipt: Receipt) -> Result<Receipt, ApiError
 
     let short_size = receipt.encode().len();
     let mut added = 0;
+    // A receipt of epoch N needs N *steps*, the certificates that end the epochs 0 to N - 1. The
+    // backend returns them in pages, and the `zip` drops those from N on.
     while (receipt.epochs.len() as u64) < epoch.0 {
         let from = receipt.epochs.len() as u64;
         let page = api.ledger.epochs(Epoch(from)).await?;
@@ -155,6 +159,10 @@ async fn receipt(
     let form = Form::parse(query.map_err(bad_query)?.form.as_deref())?;
 
     let receipt = api.ledger.receipt(hash).await?;
+    // `topics` are the labels of the payloads that the caller may read, and `leaf` is the receipt's
+    // description of its payload. The check also stores the topic in `resolved`, for a gateway's
+    // log of requests. `hidden_payload` is the error for an unknown id, so the caller does not
+    // learn that the payload exists.
     if !allowed_by_id(
         topics.as_deref(),
         resolved.as_deref(),

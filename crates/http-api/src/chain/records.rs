@@ -9,6 +9,10 @@
 //! has consumed that. A slow reader is therefore slowed down and misses nothing. A reader that was
 //! away continues from any sequence that is still stored. The stream of a reader that consumes
 //! nothing for half a minute ends, and its last event names the sequence.
+//!
+//! The server may be a node, or a *gateway*, the proxy that compares the responses of several
+//! nodes. Every stream that the server ends closes with the event `end`, which has the reason and
+//! the sequence to resume from.
 
 use crate::{
     backend::{
@@ -56,7 +60,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The most records in one page.
 const PAGE_RECORDS: u64 = 256;
-/// A stream ends before its connection is closed for its age.
+/// The server closes every connection at a certain age. A stream ends itself before that, so that
+/// it can still send the event `end`.
 const MAX_STREAM_AGE: Duration = Duration::from_secs(540);
 /// An idle stream sends a comment after this time.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -124,6 +129,7 @@ fn filter_payloads(page: &mut RecordPage, topics: Option<&TopicGrant>, requested
 }
 
 /// Fails if the record `from` is pruned here. The response would otherwise omit it silently.
+/// `field` is the parameter that the error blames.
 ///
 /// A caller that also reads `ledger.first()` must do so before this call. In the other order,
 /// retention could advance after the check, and the caller would skip records unnoticed.
@@ -155,8 +161,9 @@ async fn page_start(
     if let Some(text) = time_text {
         let time_ms = time("time", text)?;
         start = api.ledger.first_since(start, time_ms).await?;
-        // If even the oldest record is not before that time, pruned ones may not be either. The
-        // list is then complete only if `from` excludes the pruned ones.
+        // If the search for the time ends at the oldest record here, pruned records may be at or
+        // after that time too. The list is then complete only if `from`, which defaults to 1,
+        // excludes all pruned ones.
         let may_reach_pruned = start <= api.ledger.first()?;
         let must_be_kept = if may_reach_pruned { Some(from) } else { None };
         is_kept(api, "time", must_be_kept)?;
@@ -205,8 +212,10 @@ async fn list(
     topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    // Unknown parameters are ignored, but this rejects one that looks like a misspelt known one.
     check_spelling(&uri, RECORDS)?;
     let from = sequence("from", query.from.as_deref())?;
+    // `topics` are those that the caller may read, and requesting another one fails with 403.
     let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
     let first = api.ledger.first()?;
     is_kept(&api, "from", from)?;
@@ -226,8 +235,9 @@ async fn list(
     let mut page = page?;
     filter_payloads(&mut page, topics.as_deref(), topic.as_ref());
 
-    // If the start is beyond the chain's end, the page says where that is. The caller's position
-    // may be in another chain, or this server may be behind.
+    // If the start is beyond the chain's end, the page says where that end is. This server may be
+    // behind, or the caller's position may be from before a restore from a backup, which starts a
+    // new chain. `with_chain` adds the id of this one.
     let newest = *api.ledger.newest()?.borrow();
     page.newest = newest.filter(|newest| newest.next() < start).map(|newest| newest.0);
     json_with_etag(&api, caller, &api.with_chain(page))
@@ -253,7 +263,8 @@ pub(crate) fn path_sequence(
     number("sequence", &text, 1..=MAX_INTEGER).map(Sequence)
 }
 
-/// Fails if `sequence` is before the first record of this server.
+/// Fails if `sequence` is before the first record of this server. It is the check of `is_kept` for
+/// a sequence in the path.
 pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiError> {
     let first = api.ledger.first()?;
     if sequence < first { Err(api.ledger.pruned_error("sequence", first)) } else { Ok(()) }
@@ -283,7 +294,8 @@ async fn one_record(
     let requested = path_sequence(text)?;
     check_retained(&api, requested)?;
 
-    // A server that is catching up turns "not found" into "not current".
+    // A server that is behind the cluster cannot know that something does not exist. `absence` is a
+    // function that turns such a 404 into a 503 there, and leaves it unchanged elsewhere.
     let absence = api.absence()?;
     let mut page = api.ledger.records(requested, 1, None).await?;
     filter_payloads(&mut page, topics.as_deref(), None);
@@ -355,9 +367,11 @@ async fn follow(
         )
     })?;
 
-    // The binary forms have all payloads of a record, so they cannot be filtered by topic.
+    // A gateway may ask in `Accept` for a binary encoding of the records, or for its hash. Those
+    // forms have all payloads of a record, so a stream that is filtered by topic uses JSON.
     let is_filtered = topic.is_some() || topics.is_some();
     let form = if is_filtered { None } else { StreamForm::requested(&headers) };
+    // The body outlives the request, so `detached` gives it backends that are not tied to it.
     let follower = Follower {
         form,
         api: api.detached(),
@@ -376,7 +390,9 @@ async fn follow(
         ended: false,
     };
 
-    // Without this id, a reader whose stream breaks before the first record would miss some.
+    // A stream without a starting point first sends the id of the newest record. Without that id, a
+    // reader whose stream breaks before the first record would reconnect at a later one, and miss
+    // some.
     let begin = starts_with_next_record.then(|| Ok(Bytes::from(format!("id: {}\n\n", from.0 - 1))));
     let events = stream::iter(begin).chain(stream::unfold(follower, |mut follower| async move {
         let piece = follower.piece().await?;
@@ -405,11 +421,13 @@ struct Follower {
     topic: Option<Topic>,
     /// The topics that the reader may read.
     topics: Option<TopicGrant>,
+    /// Tells whether the reader still has the permissions with which the stream began.
     access: Option<AccessCheck>,
     /// When the stream last ran `access`.
     access_checked_at: Instant,
     /// The ledger's newest record, or `None` once the server is stopping.
     newest: watch::Receiver<Option<Sequence>>,
+    /// When the stream reaches `MAX_STREAM_AGE`.
     deadline: Instant,
     /// The part of the last events that is still to be sent.
     unsent: Bytes,
@@ -420,11 +438,12 @@ struct Follower {
     stalled: bool,
     /// The stream's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
+    /// Whether the event `end` has been produced.
     ended: bool,
 }
 
-/// Formats an event for each record of a page. If the page skipped records at its end, the id of
-/// the last one follows alone.
+/// Formats an event for each record of a page. If a filter by topic skipped records at the page's
+/// end, the id of the last one follows alone, so that a reader that reconnects resumes after them.
 fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
     let mut events = Vec::new();
     for record in &page.records {
@@ -443,6 +462,8 @@ fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
 impl Follower {
     /// Waits for the next piece of the events. Returns `None` after the last.
     async fn piece(&mut self) -> Option<Bytes> {
+        // A stall is noticed only when the reader resumes. The rest of the current events is still
+        // sent, so that none is cut in half, and `events` then ends the stream.
         self.stalled |= self.last_piece_at.elapsed() >= STALL_TIMEOUT;
         if self.unsent.is_empty() {
             self.unsent = self.events().await?;
@@ -482,6 +503,8 @@ impl Follower {
             if self.next <= newest {
                 match self.records(newest).await {
                     Ok(events) => return Some(events),
+                    // The record is gone for good, or the archive that holds it has a fault that
+                    // waiting does not cure.
                     Err(error) if ends_stream(&error) => return Some(self.end(error.code())),
                     // The server reads or holds too much for others at the moment. The stream waits
                     // and leaves nothing out.
@@ -506,6 +529,8 @@ impl Follower {
                 changed = tokio::time::timeout(idle_timeout, self.newest.changed()) => changed,
                 () = self.slot.revoked() => continue,
             };
+            // The cases are: the newest record has changed, the channel is closed, and the timeout
+            // has passed.
             match changed {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Some(self.end("this server is stopping")),
@@ -526,8 +551,8 @@ impl Follower {
 
     /// Reads a batch of the next records, up to `newest`, and returns their events.
     ///
-    /// A read and a write for each small record would cost several times as much as the record
-    /// itself.
+    /// Records are batched, because a read and a write for each small record would cost several
+    /// times as much as the record itself.
     async fn records(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
         let from = self.next;
         let behind = usize::try_from(newest.0 - from.0).unwrap_or(usize::MAX);
@@ -539,6 +564,7 @@ impl Follower {
             return Err(ApiError::internal(format!("record {from} is missing")));
         }
 
+        // The events count against the server's memory limit until the client has read them.
         let mut charge = self.api.responding.charge(self.slot.caller);
         if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("too much is held for readers"));

@@ -42,6 +42,8 @@ pub struct ServerStatus {
     ),
 )]
 async fn status(api: Api) -> Json<ServerStatus> {
+    // This route must respond even if the backend is not ready, so an error only leaves its member
+    // out. `since_ms` is the time after which a stale read may lack events.
     let catching_up = api.ledger.is_catching_up().ok();
     let stale_read = (catching_up == Some(true)).then(|| api.ledger.stale_read());
     let stale_since_ms = stale_read.and_then(Result::ok).map(|read| read.since_ms);

@@ -2,9 +2,12 @@
 //! follows the ledger. They are compiled into the binary.
 //!
 //! Invariant: the page loads no code from another host, and the browser itself verifies *receipts*,
-//! the signed proofs that data is in the ledger. The page runs the source of the client in
-//! `clients/typescript` as it is. `page/noble.js` has the libraries that this source imports, and
-//! `page/oauth.js` the one for signing in; `scripts/check/clients types` writes both.
+//! the signed proofs that data is in the ledger.
+//!
+//! For that, the page runs the source files of the client library in `clients/typescript`, which
+//! are served unchanged. `page/noble.js` bundles the cryptographic libraries that they import, and
+//! `page/oauth.js` the library for signing in. The command `scripts/check/clients types` generates
+//! both files.
 
 use crate::{
     explorer::sign_in::{PROVIDERS_PATH, SignInProviders},
@@ -118,7 +121,8 @@ const FILES: &[(&str, &str, &str)] = &[
 /// Returns the page's Content Security Policy.
 ///
 /// The page may load its own files, and call its own server and the token endpoints of the OpenID
-/// providers. The only inline script is the import map, which the policy names by hash.
+/// providers. The only inline script is the import map, which the policy names by hash. The map
+/// points the client's imports of libraries to the bundled file.
 fn policy(providers: &SignInProviders) -> String {
     let import_map = INDEX
         .split_once("<script type=\"importmap\">")
@@ -137,13 +141,15 @@ fn policy(providers: &SignInProviders) -> String {
 /// Serves the page itself.
 async fn index(providers: Option<Extension<SignInProviders>>) -> impl IntoResponse {
     let policy = policy(&providers.unwrap_or_default());
-    // A cached page keeps its policy, so the tag covers both.
+    // A browser keeps the policy with its cached page, and the policy depends on the providers. So
+    // the `ETag` covers both, and a change of providers invalidates the cache.
     let etag = etag_headers(format!("{policy}{INDEX}").as_bytes());
     let content_type = "text/html; charset=utf-8".to_owned();
     ([(header::CONTENT_TYPE, content_type), (header::CONTENT_SECURITY_POLICY, policy)], etag, INDEX)
 }
 
-/// Serves the OpenID providers at which users can sign in.
+/// Serves the OpenID providers at which users can sign in. A gateway (the proxy that authenticates
+/// clients) adds them to the request. On any other server the list is empty.
 async fn providers(providers: Option<Extension<SignInProviders>>) -> Json<SignInProviders> {
     Json(providers.unwrap_or_default().0)
 }

@@ -16,7 +16,8 @@ pub(crate) const PROVIDERS_PATH: &str = "/page/sign-in.json";
 pub struct SignInProviders(pub Vec<SignInProvider>);
 
 impl SignInProviders {
-    /// Returns whether the response at `path` depends on the providers.
+    /// Returns whether the response at `path` depends on the providers. That is their list, and the
+    /// page itself, whose Content Security Policy has to allow their token endpoints.
     #[must_use]
     pub fn apply_to(path: &str) -> bool {
         matches!(path, "/" | PROVIDERS_PATH)
@@ -28,7 +29,8 @@ impl SignInProviders {
         let origin = |provider: &SignInProvider| {
             let uri: Uri = provider.metadata.get("token_endpoint")?.parse().ok()?;
             let authority = uri.authority()?.as_str();
-            // A URI may have characters that would end the policy's directive.
+            // A URI may have characters, such as `;`, that would end the policy's directive. Such
+            // an endpoint is left out, like one that is missing or malformed.
             let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
             authority.bytes().all(is_plain).then(|| format!(" https://{authority}"))
         };
@@ -46,7 +48,8 @@ pub struct SignInProvider {
     pub client_id: String,
     /// Further parameters of the authorization request, such as `scope`.
     pub parameters: BTreeMap<String, String>,
-    /// The `issuer` and its endpoints, named as in OpenID Connect Discovery. It also has
-    /// `creto_accepts_id_token` if the gateway's audience is this client, as in an ID token.
+    /// The `issuer` and its endpoints, named as in OpenID Connect Discovery. It also has the key
+    /// `creto_accepts_id_token` if the audience that the gateway expects is this client's id. An ID
+    /// token has that audience, so the gateway accepts it as a bearer token.
     pub metadata: BTreeMap<String, String>,
 }

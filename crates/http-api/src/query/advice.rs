@@ -4,9 +4,12 @@
 //! that a complete result may not be what the caller meant. See [`crate::http::notices`].
 //!
 //! Entries have a *topic* (a label), and lie in *records*, the ledger's numbered batches. Old
-//! records are *pruned* from nodes, and later *expire* from the archive. *Fields* such as the actor
-//! are derived from an event; an entry is *unrecognized* if no rule finds one in it, and
-//! *unevaluated* if that was too costly. A *probe* is a small extra search that only yields advice.
+//! records are *pruned* (deleted) from the nodes, and later *expire* from the archive, their copy
+//! in an object store. A *gateway* is the proxy in front of the nodes.
+//!
+//! *Fields* such as the actor are derived from an event. An entry is *unrecognized* if no rule
+//! finds such a field in it, and *unevaluated* if reading it was too costly. A *probe* is a small
+//! extra search that only yields advice.
 
 use crate::{
     backend::{
@@ -35,19 +38,22 @@ pub(crate) struct FirstPage<'a> {
     pub(crate) lacking: Option<&'a [Lacking]>,
     /// The advice on unrecognized entries, or `None` if they could not be examined.
     pub(crate) unrecognized: Option<Vec<Notice>>,
+    /// When the work on the response began. `DEADLINE` counts from then.
     pub(crate) started: Instant,
     /// The start of the requested period.
     pub(crate) since_ms: Option<u64>,
-    /// Whether the request names its first record, as gateways and followers do.
+    /// Whether the request names its first record, as a gateway does, or a client that polls for
+    /// new entries. Such a request gets no probes.
     pub(crate) has_from: bool,
     /// Whether this server holds all records of the period.
     pub(crate) has_whole_period: bool,
     /// Whether the response has no match.
     pub(crate) is_empty: bool,
-    /// Whether it is a page of `/v1/entries`. Every release reports a future period as a warning
-    /// there, and programs rely on it. In a count or an export it is advice.
+    /// Whether the response is a page of `/v1/entries`. Every release reports a future period as a
+    /// warning there, and programs rely on that. In a count or an export it is advice.
     pub(crate) is_listing: bool,
-    /// Whether it is a count, which reports the events without an event time by itself.
+    /// Whether the response is a count. A count has a JSON member for the events that name no time
+    /// of their own, so it needs no advice on them.
     pub(crate) is_count: bool,
 }
 
@@ -82,11 +88,15 @@ pub(crate) fn query_advice(search: &Search) -> &[Notice] {
 
 /// Returns a warning if the query names, among others, topics that its caller may not read.
 pub(crate) fn forbidden_topics(search: &Search, grant: Option<&TopicGrant>) -> Option<Notice> {
+    // `check` gives `Ok(None)` if no named topic is forbidden, and `Err` if the query can match
+    // only forbidden ones. In the latter case the request has already failed with 403.
     let names = grant?.check(search.event.query.as_ref()?).ok()??;
     Some(Notice::new("forbidden_topic", format!("this token may not read {names}")))
 }
 
-/// Returns `lacking` as advice, for a response that has no JSON member for it.
+/// Returns `lacking` as advice, for a response that has no JSON member for it. Topics differ in
+/// their fields, so `needs_note` is true only if all searched topics lack the field, or if the
+/// field is the event time.
 pub(crate) fn lacking_advice(lacking: &Lacking) -> Option<Notice> {
     let Lacking { field, topics, .. } = lacking;
     let message = format!("the newest entries of {} lack the field {field}", topics.join(", "));
@@ -102,6 +112,9 @@ fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
         return None;
     }
 
+    // `elsewhere` says that another searched topic has the field. A member of the event is written
+    // as a path with a leading slash. If the name without that slash is no `Path`, it is the name
+    // of one of Creto's own fields.
     let absent = lacking.iter().filter(|missing| !missing.elsewhere);
     let mut names = absent.filter_map(|missing| missing.field.strip_prefix('/'));
     let name = names.find(|name| !matches!(Field::named(name), Field::Path(..)))?;
@@ -111,13 +124,15 @@ fn prefix_advice(search: &Search, lacking: &[Lacking]) -> Option<Notice> {
 
 impl Api {
     /// Returns advice if the start of a period is missing because its records have expired as
-    /// planned, and are not lost.
+    /// planned, and are not lost. `has_start` says that the server holds that start.
     pub(crate) fn expiry_advice(&self, has_start: bool) -> Option<Notice> {
         let first = self.ledger.first().ok()?;
         if has_start {
             return None;
         }
 
+        // The error is built only for its code, by which the backend tells why the records before
+        // `first` are missing.
         let has_expired = self.ledger.pruned_error("from", first).code() == "records_expired";
         let message = format!("the records before {first} have expired as planned");
         has_expired.then(|| Notice::new("records_expired", message))
@@ -137,7 +152,9 @@ impl Api {
 
         let Notices { warnings, advice } = notices;
         warnings.extend(forbidden_topics(search, page.grant));
-        // A period in the future explains an empty result, so no other advice is needed.
+        // A period in the future explains an empty result, so no other advice is needed. A search
+        // has one period for the time of storage and one for the time that the event names, and
+        // either may start in the future.
         let latest_start_ms = page.since_ms.max(search.event.since_ms);
         if page.is_empty && latest_start_ms > Some(unix_ms()) {
             let list = if page.is_listing { warnings } else { advice };
@@ -156,6 +173,8 @@ impl Api {
         }
         advice.extend(page.unrecognized.into_iter().flatten());
 
+        // Probes need *scans*, a kind of search that older nodes reject. `has_scans` is false for a
+        // while after such a rejection.
         if !page.has_from && self.has_scans() {
             let deadline = page.started + DEADLINE;
             advice.extend(self.probe(search, page.is_empty, deadline).await);
@@ -164,6 +183,9 @@ impl Api {
             }
         }
 
+        // The first warning is about entries that the admins have hidden from all reads. The second
+        // is about a topic that stores only salted digests of events, which the filters cannot
+        // match.
         warnings.extend(self.hidden_warning(search).await);
         warnings.extend(hidden_topic(search, &self.rules()).map(|topic| {
             let message =

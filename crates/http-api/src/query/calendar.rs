@@ -1,10 +1,13 @@
 //! Histograms of event counts whose days and weeks follow the calendar of a time zone.
 //!
 //! The counts come from *scans*: pages that several of the ledger's nodes compute, and that must be
-//! equal. So nodes never count by the zone, because their releases may have different rules for it.
-//! They count by quarters of an hour instead, and the server that has the request adds those up.
-//! Where a day may begin within a quarter, as in St. John's until 2011, that page is counted again
-//! by half minutes.
+//! equal. Nodes therefore never count by the zone, because their releases may have different rules
+//! for it. Each page takes these steps instead:
+//!
+//! 1. The nodes count by quarters of an hour in UTC.
+//! 2. If a local day may begin within one of those quarters, as in St. John's until 2011, they
+//!    count the page again by half minutes.
+//! 3. The server that has the request adds those intervals up to local days or weeks.
 
 use crate::http::error::ApiError;
 use cretoai_entry::Interval;
@@ -26,6 +29,7 @@ const ORIGIN: Date = date(1969, 12, 29);
 /// Intervals of whole days in a time zone.
 pub(crate) struct Calendar {
     zone: TimeZone,
+    /// The length of one interval, such as 7 for weeks.
     days: i64,
 }
 
@@ -38,7 +42,8 @@ impl Calendar {
         Some(Self { zone: zone.clone(), days: (interval.get() / DAY_MS) as i64 })
     }
 
-    /// Returns the page of a scan, with the intervals of this calendar in its histogram.
+    /// Returns the page of a scan, with the intervals of this calendar in its histogram. `scan`
+    /// must have the grouping that `new` has changed, and `fetch` gets one page from the nodes.
     pub(crate) async fn count<F: Future<Output = Result<Scanned, ApiError>>>(
         &self,
         mut scan: Scan,
@@ -58,6 +63,8 @@ impl Calendar {
 
     /// Returns whether the date may change within the quarter of an hour that starts at `start_ms`.
     fn date_may_change(&self, start_ms: u64) -> bool {
+        // The offset is compared too, because a change of the clocks can leave a date and return to
+        // it within the quarter.
         let local = |time_ms: u64| {
             let time = Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?;
             Some((self.zone.to_offset(time), self.zone.to_datetime(time).date()))
@@ -72,6 +79,9 @@ impl Calendar {
         let local_date = self.zone.to_datetime(time).date();
         let day = i64::from(local_date.since(ORIGIN).ok()?.get_days());
 
+        // Round down to the first day of the interval. `start_of_day` is not always midnight, which
+        // a change of the clocks may skip. A start before 1970 becomes 0, because times are
+        // unsigned.
         let first = ORIGIN.checked_add(Span::new().try_days(day - day % self.days).ok()?).ok()?;
         let start = first.to_zoned_datetime(self.zone.clone()).ok()?.start_of_day().ok()?;
         Some(start.timestamp().as_millisecond().max(0).cast_unsigned())

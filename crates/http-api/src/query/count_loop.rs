@@ -3,7 +3,13 @@
 //! A count covers *entries* (stored events) in a range of *records*, the ledger's batches, which
 //! are numbered by *sequence*. Each page is a *scan*: it examines entries until its *budget*, a
 //! number of entries, is spent, and returns a cursor. An *untimed* event names no time of its own,
-//! so a filter on the event time omits it; such events are counted separately.
+//! so a filter on the event time omits it; such events are counted separately. The *backend* that
+//! computes the pages is a node's store or, in a gateway, the nodes behind it.
+//!
+//! Besides its total, a count may have a histogram, the number of entries for each value of some
+//! fields, and *groups*, the numbers for combinations of such values. A response ends with a cursor
+//! if it runs out of time or one of those grows too large. The client then requests the rest, and
+//! adds the responses up.
 
 use crate::{
     http::error::ApiError,
@@ -19,8 +25,8 @@ const COUNT_TIME: Duration = Duration::from_millis(2_500);
 const MAX_INTERVALS: usize = 10_000;
 /// A count starts no further page once its distinct values take this many bytes.
 const MAX_VALUE_BYTES: usize = 12 << 20;
-/// A response ends at this many groups instead of dropping any. The rare ones matter most to
-/// somebody who looks for dormant accounts.
+/// A response ends at this many groups, well before `Groups::MAX_ROWS`, beyond which the rarest
+/// would be dropped. The rare ones matter most to somebody who looks for dormant accounts.
 const ENDING_GROUPS: usize = Groups::MAX_ROWS / 4;
 
 /// Makes `sequence` the last record that a search reaches, in the search's order.
@@ -28,7 +34,8 @@ const fn end_at(search: &mut Search, sequence: u64) {
     *(if search.descending { &mut search.from } else { &mut search.to }) = sequence;
 }
 
-/// Returns the scan whose counts [`untimed_events`] reads.
+/// Returns the scan whose counts [`untimed_events`] reads. It counts by action only so that the
+/// entries of imported files can be subtracted.
 pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
     let by_action = Grouping { by: vec![Field::Action], ..Grouping::default() };
     Scan { search, goal: Goal::Counts(by_action), budget }
@@ -36,7 +43,8 @@ pub(crate) fn untimed_scan(search: Search, budget: u64) -> Scan {
 
 /// Returns the number of untimed events in the counts of an [`untimed_scan`].
 ///
-/// The entry that describes an imported file names no time either, but it is no event of the log.
+/// An import of a log file writes one extra entry, with the action `IMPORT_ACTION`, that describes
+/// the file. It names no time either, but it is no event of the log, and is not counted.
 pub(crate) fn untimed_events(counts: &Counts) -> u64 {
     let mut actions = counts.fields.iter().flat_map(|field| &field.values);
     let files =
@@ -44,7 +52,10 @@ pub(crate) fn untimed_events(counts: &Counts) -> u64 {
     counts.total.saturating_sub(files)
 }
 
-/// Counts one page, and the matches of `untimed` in exactly the same records.
+/// Counts one page of `scan`, and the untimed events in exactly the same records.
+///
+/// `untimed` is the search for the events that `scan` leaves out because they name no time. Both
+/// counts must end at the same record, because the response has one cursor.
 async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     scan: &Scan,
@@ -54,8 +65,14 @@ async fn scan_with_untimed<F: Future<Output = Result<Scanned, ApiError>>>(
     let mut left_out =
         untimed_scan(Search { cursor: scan.search.cursor, ..untimed.clone() }, scan.budget);
 
-    // The budget may end the two pages at different records. The longer is then counted again.
-    // Each round shortens the range, so the loop ends.
+    // The two pages may end at different records, so each round does this:
+    //
+    // 1. It counts the untimed events, and cuts the range of `scan` where that page ended.
+    // 2. It counts `scan`. If that page reaches the end of the cut range, the two agree.
+    // 3. Otherwise it cuts the range of `left_out` where `scan` ended, and starts over.
+    //
+    // Each round shortens the range, so the loop ends. `next` is the cursor at the latest cut, or
+    // `None` if both pages reached the end of the original range.
     let mut next = None;
     let (mut page, left_out) = loop {
         let untimed_page = fetch(left_out.clone()).await?;
@@ -99,14 +116,18 @@ fn is_full(counts: &Counts) -> bool {
     texts.map(|text| footprint(text)).sum::<usize>() >= MAX_VALUE_BYTES
 }
 
-/// Counts to the end of the range, or for a few seconds. The matches of `untimed` become
-/// [`Counts::missing_event_time`].
+/// Counts to the end of the range, or for a few seconds. `fetch` gets one page from the backend.
+///
+/// `untimed` is the search for untimed events, if `search` filters on the event time. Its matches
+/// become [`Counts::missing_event_time`].
 pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     search: &Search,
     grouping: &Grouping,
     untimed: Option<&Search>,
 ) -> Result<Scanned, ApiError> {
+    // `scaled` lowers the budget for a costly query. After each page, `sizer` writes a new budget
+    // into `scan`, by the time that the page took.
     let mut scan = Scan {
         search: search.clone(),
         goal: Goal::Counts(grouping.clone()),
@@ -124,7 +145,9 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
 
     loop {
         let Some(page) = sizer.fetch(&mut scan, count).await? else {
-            // A large page failed, and is repeated with a smaller budget if there is time.
+            // A page with a very large budget failed or timed out, and `sizer` has lowered the
+            // budget. The page is repeated if there is time. The first budget is small, so `sum`
+            // has a page and a cursor by now.
             if started.elapsed() >= COUNT_TIME {
                 return Ok(sum);
             }
@@ -138,6 +161,8 @@ pub(crate) async fn scan_counts<F: Future<Output = Result<Scanned, ApiError>>>(
             return Ok(sum);
         }
 
+        // These two lead to warnings: nodes of another release may have counted the page, and
+        // `unreadable` is the first damaged record that was skipped.
         sum.is_other_revision |= page.is_other_revision;
         sum.counts.add(page.counts);
         sum.next = page.next;

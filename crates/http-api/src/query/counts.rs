@@ -5,6 +5,10 @@
 //! combination of their values. The backend counts in *scans*, each of which examines a bounded
 //! number of entries. A response that runs out of time has a cursor, and the client adds up the
 //! responses.
+//!
+//! An entry has two times: that of its record, at which it was stored, and the *event time*, which
+//! the event itself may name. A response also has *warnings*, which say that entries may be
+//! missing, and *advice*, which says that the query may not ask what was meant.
 
 use crate::{
     backend::{
@@ -67,6 +71,7 @@ pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiEr
     check_names("groupBy", &group_by, Groups::MAX_FIELDS)?;
     let interval =
         interval.map(|text| number("interval", &text, 1_000..=MAX_INTEGER)).transpose()?;
+    // Only a histogram and groups have times, so without those the choice of clock is dropped.
     let is_by_event_time = match time.as_deref() {
         None | Some("record") => false,
         Some("event") => interval.is_some() || !group_by.is_empty(),
@@ -79,6 +84,9 @@ pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiEr
 }
 
 /// Computes the counts of one response, with its warnings and advice.
+///
+/// `period` is the start and the end of the record times. With `calendar`, the histogram has the
+/// days of a time zone. `grant` is the set of topics that the caller may read, if it is restricted.
 async fn count(
     api: &Api,
     mut search: Search,
@@ -88,15 +96,22 @@ async fn count(
     grant: Option<&TopicGrant>,
 ) -> Result<Counts, ApiError> {
     let started = Instant::now();
-    // Damaged records may be skipped only if the caller names no first record (`from` is 0).
+    // A caller that names its first record (`from` is not 0) relies on getting every later one, so
+    // only other callers may skip a damaged record.
     let may_skip = search.from == 0;
     let is_first = may_skip && search.cursor.is_none();
+    // `resolve` turns the period into a range of records in `search`. It returns false if the
+    // period may begin in records that retention has deleted.
     let has_start = api.resolve(&mut search, period).await?;
 
-    // The checks for advice run concurrently with the count.
+    // Two checks for advice run concurrently with the count, for the first response only.
+    // `unrecognized` looks for entries in a log format from which a needed field cannot be derived,
+    // and `lacking` for topics that do not have a filtered field.
     let counted = [&grouping.by[..], &grouping.group_by[..]].concat();
     let unrecognized = api.unrecognized_advice(&search, &counted, is_first);
     let checks = join(api.lacking(&search, is_first), unrecognized);
+    // If the search filters on the event time, this is the search for the events that it omits
+    // because they name no time.
     let untimed = search.missing_event_time();
     let fetch_page = |scan| async move { api.scan(&scan).await };
     let fetch = |scan| async move {
@@ -129,6 +144,8 @@ async fn count(
     notices.advice.extend(unchecked);
     notices.warnings.extend(api.stale_warning());
     notices.advice.extend(api.expiry_advice(has_start));
+    // `explain` adds the notices that only the first response gets. It does nothing if the search
+    // has a cursor.
     let first = FirstPage {
         grant,
         lacking: lacking.as_deref(),
@@ -189,6 +206,8 @@ async fn count_entries(
     // The work stops soon after the client has left.
     end_with_caller();
 
+    // `Filter` parses the parameters that all searches share, and stores this route's own in the
+    // variables that are listed here.
     let mut range = Period::default();
     let mut counted = GroupingParameters::default();
     let mut top = None;
@@ -209,12 +228,17 @@ async fn count_entries(
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let mut filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
 
+    // `timeZone` has two uses: it sets the days of the histogram (`zone`), and it is the zone of
+    // dates that name none (`date_zone`).
     let zone = time_zone.as_ref().map(|name| filter::time_zone("timeZone", name)).transpose()?;
     filter.date_zone = time_zone.or(filter.date_zone);
     let date_zone = filter.zone()?;
     let now_ms = filter.now_ms()?;
+    // `echo` is the response header that names the syntax in which `q` was read.
     let echo = filter.echo()?;
     let grant = access.as_deref();
+    // A count may group by any field, so `for_scan` keeps all rules that derive fields, and not
+    // only those for the filtered ones.
     let mut search = filter.for_scan().search(grant, &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
     search.descending = is_descending(order.as_deref())?;
@@ -228,15 +252,19 @@ async fn count_entries(
     let mut grouping = grouping(counted)?;
     let calendar = zone.and_then(|zone| Calendar::new(&zone, &mut grouping));
 
+    // The count is repeated once if retention deleted the oldest records while it ran.
     let count = || count(&api, search.clone(), period, &grouping, calendar.as_ref(), grant);
     let mut counts = retry_from_first(count).await?;
 
-    // The sum of several responses is exact only if each lists all its values.
+    // The sum of several responses is exact only if each lists all its values. A client asks for
+    // that with the largest `top`.
     let is_part = counts.next.is_some() || search.cursor.is_some();
     let lists_all = is_part && top == Counts::MAX_TOP as u64;
     counts.keep_top(if lists_all { usize::MAX } else { top as usize });
     counts.groups.iter_mut().for_each(|groups| groups.keep_top(max_groups as usize));
 
+    // The client needs two things to continue: the id of the chain (the history) to which the
+    // cursor belongs, and the absolute values of relative times such as `1h`.
     let response = api.json(caller, &api.with_chain(counts))?;
     Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }

@@ -3,11 +3,18 @@
 //!
 //! An *entry* is a stored event with its metadata. The ledger (the *chain*) grows by *records*,
 //! which are batches numbered by *sequence*; each holds *payloads*, the byte strings that carry
-//! entries. A cursor is a sequence and an index in that record. *Pruned* records have been deleted
-//! here.
+//! entries. A cursor is a sequence and an index in that record. *Pruned* records are old ones that
+//! this server has deleted.
 //!
 //! The stream's position advances only past matches that were sent, so a client that resumes from
 //! the last id gets every entry once.
+//!
+//! A stream goes through these stages:
+//!
+//! 1. It sends its starting position as an id, and any notices about the query as comments.
+//! 2. Whenever the ledger has records after the position, it searches them and sends the matches.
+//!    If there is none for `HEARTBEAT`, it sends the position alone.
+//! 3. It sends the event `end` with a reason and the position, from which the client can resume.
 
 use crate::{
     backend::{
@@ -42,11 +49,13 @@ use tokio::{
 };
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// A stream ends before its connection is closed for its age.
+/// The server closes every connection at a certain age. A stream ends itself before that, so that
+/// it can still send the event `end`.
 const MAX_AGE: Duration = Duration::from_secs(540);
-/// How often an idle stream sends its position and checks the reader's permissions.
+/// How often an idle stream sends its position. It checks the reader's permissions at least as
+/// often.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// The pause before a search that may find little, so that a busy chain costs few of them.
+/// The pause before a search that may find little, so that a busy chain causes few searches.
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
@@ -82,7 +91,9 @@ async fn follow_entries(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let filter = Filter::parse(&uri, &mut [])?;
+    // `echo` is the response header that names the syntax in which `q` was read.
     let echo = filter.echo()?;
+    // `topics` are those that the caller may read, and the search is narrowed to them.
     let mut search = filter.search(topics.as_deref(), &api.rules())?;
     if let Some(last) = headers.get("last-event-id") {
         search.cursor = Some(cursor("Last-Event-ID", &String::from_utf8_lossy(last.as_bytes()))?);
@@ -101,6 +112,7 @@ async fn follow_entries(
     if position < end_of(first.0.saturating_sub(1)) {
         return Err(api.ledger.pruned_error("from", first));
     }
+    // Sequence 0 stands for the chain's definition and has no entries, so the search starts at 1.
     position = position.max(end_of(0));
 
     let slot = api.streams.acquire(caller_of(caller));
@@ -116,6 +128,7 @@ async fn follow_entries(
         start += &format!(": {}\n\n", text.replace(['\r', '\n'], " "));
     }
 
+    // The body outlives the request, so `detached` gives it backends that are not tied to it.
     let follower = Follower {
         api: api.detached(),
         search,
@@ -126,6 +139,7 @@ async fn follow_entries(
         deadline,
         has_warned: false,
     };
+    // The state becomes `None` with the event `end`, and the next poll then ends the body.
     let events = stream::unfold(Some(follower), |follower| async move {
         let mut follower = follower?;
         Some(match follower.next().await {
@@ -139,6 +153,7 @@ async fn follow_entries(
     });
 
     let events = stream::iter([Bytes::from(start)]).chain(events);
+    // `x-accel-buffering` tells nginx to pass each event on at once.
     let response_headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (HeaderName::from_static("x-accel-buffering"), "no"),
@@ -159,9 +174,12 @@ struct Follower {
     position: Cursor,
     /// The newest record of the ledger, or `None` once the server is stopping.
     newest: watch::Receiver<Option<Sequence>>,
+    /// Tells whether the reader still has the permissions with which the stream began. It is `None`
+    /// if the server does not authenticate its callers.
     access: Option<AccessCheck>,
     /// The stream's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
+    /// When the stream reaches `MAX_AGE`.
     deadline: Instant,
     /// Whether the stream has said that older nodes may match other entries.
     has_warned: bool,
@@ -184,16 +202,22 @@ impl Follower {
             if self.access.as_ref().is_some_and(|AccessCheck(is_allowed)| !is_allowed()) {
                 return Err("the reader's rights have ended or changed");
             }
-            // The client can then go on at another server, instead of waiting here in silence.
+            // A server that has fallen behind the cluster ends the stream. The client can then go
+            // on at another server, instead of waiting here in silence.
             if self.api.ledger.is_catching_up() == Ok(true) {
                 return Err("this server is behind");
             }
 
             if self.position < end_of(newest.0) {
                 match self.read(newest).await {
+                    // The page had no match, but the position has advanced.
                     Ok(events) if events.is_empty() => {}
                     Ok(events) => return Ok(events),
+                    // The records are gone for good, or the archive that holds them has a fault
+                    // that waiting does not cure.
                     Err(error) if ends_stream(&error) => return Err(error.code()),
+                    // Overload passes. The position is unchanged, so the next round reads the same
+                    // page.
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                     Err(error) if error.code() == "pruned" => {
                         return Err("the next record is pruned here");
@@ -217,6 +241,7 @@ impl Follower {
         self.search.to = newest.0;
         self.search.cursor = Some(self.position);
         let Matches { found, is_other_version } = self.api.locate(&self.search).await?;
+        // A search skips a damaged record, but a stream promises every entry, and so fails.
         if let Some(sequence) = found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
@@ -226,10 +251,12 @@ impl Follower {
             self.has_warned = true;
             events += &format!(": {OLDER_WARNING}\n");
         }
+        // These events were too costly to read in full, so some matches may be missing.
         if found.unevaluated > 0 {
             let data = serde_json::json!({ "count": found.unevaluated });
             events += &format!("event: unevaluated\ndata: {data}\n\n");
         }
+        // `describe` adds the fields that are derived from each event, such as the actor.
         for described in &self.api.describe(&self.search, found.entries).await? {
             let data = serde_json::to_string(described)
                 .map_err(|error| ApiError::internal(error.to_string()))?;
@@ -241,6 +268,7 @@ impl Follower {
         if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("this server holds too many unread responses"));
         }
+        // A page without a cursor has reached the end of its range.
         self.position = found.next.unwrap_or(end_of(newest.0));
         Ok(charge.hold(events))
     }

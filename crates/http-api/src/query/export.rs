@@ -1,13 +1,28 @@
 //! `GET /v1/export`: all matches of a search as one stream of JSON Lines or CSV.
 //!
 //! Each line is an *entry*: a stored event with its metadata, from one of the ledger's *records*
-//! (numbered batches). A large event is stored in *parts*. *Fields* such as the actor are derived
-//! from an event by *rules* and *profiles* (the rules for one log format). An event is
-//! *unevaluated* if that exceeded a profile's work limit or a *bound* of decoding (its length or
-//! depth). A client may request *frames*: runs of lines, each after a JSON header with a cursor.
+//! (numbered batches). The *backend* that finds them is a node's store or, in a *gateway*, the
+//! nodes behind it. A large event is stored in *parts*.
 //!
-//! Invariant: an export that lacks a match does not end like a complete one. Its response is
-//! aborted. Load never causes that: an export reserves its memory before the response begins.
+//! *Fields* such as the actor are derived from an event by *rules* (a JSON path for one topic) and
+//! *profiles* (the rules for one log format). An event is *unevaluated* if that exceeded a
+//! profile's work limit or a *bound* of decoding (its length or depth), so that it is uncertain
+//! whether the event matches.
+//!
+//! An export runs in these stages:
+//!
+//! 1. `admit` takes one of the server's limited slots for streams, and reserves memory.
+//! 2. The first page of matches is read. It decides the status and the warnings in the headers.
+//! 3. `Export` writes the lines of the current page in *chunks*, while `Prefetch` reads the next
+//!    page. The line of an event in parts is streamed by a `LargeLine`.
+//!
+//! A client may request *frames* instead of plain chunks: runs of whole lines, each after a JSON
+//! header with the cursor that follows them. A framed stream may end after any frame, and the
+//! client then continues from that cursor with `GET /v1/entries`.
+//!
+//! Invariant: an export that lacks a match does not end like a complete one. A plain response is
+//! aborted, and a framed one ends without the last frame, which has no cursor. Load never aborts a
+//! response: an export reserves its memory before the response begins.
 
 use crate::{
     backend::{
@@ -54,8 +69,8 @@ const RESERVED_BYTES: usize = 1 << 20;
 const CHUNK_BYTES: usize = 120 << 10;
 /// The capacity for a chunk and its last line, which then needs no reallocation.
 const BUFFER_BYTES: usize = 128 << 10;
-/// The most memory that is reserved for a large event, because the largest exceeds one caller's
-/// share.
+/// The most memory that is reserved for a large event. Reserving its full size could fail for ever,
+/// because the largest event exceeds one caller's share of the server's limit.
 const LARGE_EVENT_BYTES: usize = 4 * RESERVED_BYTES;
 /// How often a page is requested again while the ledger is unavailable.
 const RETRIES: usize = 5;
@@ -117,10 +132,14 @@ async fn export_entries(
 ) -> Result<Response, ApiError> {
     // The work stops soon after the client has left.
     end_with_caller();
-    // A node reads whole pages (unpaced), because splitting them into small timed requests would
-    // only repeat work. A gateway, which prefers scans, waits for each page and so is paced.
+    // A *paced* search makes several small requests to the backend, and ends its page when its time
+    // is up. A node reads whole pages instead, because splitting them would only repeat work. A
+    // gateway waits for each page from its nodes, and so stays paced. Only a gateway's backend
+    // `prefers_scans`.
     api.is_unpaced = !api.ledger.prefers_scans();
 
+    // `Filter` parses the parameters that all searches share, and stores this route's own in the
+    // variables that are listed here.
     let mut range = Period::default();
     let mut layout = Layout::default();
     let mut single = [
@@ -134,8 +153,10 @@ async fn export_entries(
     let mut filter = Filter::parse_with(&uri, &mut single, &mut [("column", &mut layout.column)])?;
 
     let started = Instant::now();
+    // `position` is both the order, by record or by event time, and the place to start in it.
     let position = filter.position(layout.sort.as_deref())?;
     let now_ms = filter.now_ms()?;
+    // `echo` is the response header that names the syntax in which `q` was read.
     let echo = filter.echo()?;
     let mut search = filter.search(topics.as_deref(), &api.rules())?;
     search.to = sequence("to", range.to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
@@ -147,8 +168,9 @@ async fn export_entries(
     let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
     let (rules, profiles) = api.mapping(&search);
     let table = Arc::new(Table::new(format, &layout.column).with_profiles(profiles));
-    // If the index has all columns, the backend lists their values instead of the events. That does
-    // not work in the order of event times, which needs the event at the cursor.
+    // `listing` says how much of each entry the backend returns. If the index has all columns, the
+    // backend lists only their values instead of the events. That does not work in the order of
+    // event times, which needs the event at the cursor.
     let is_in_record_order = matches!(position, Position::Recorded(_));
     let of_values =
         if is_in_record_order { table.listing_of_values(&search, &rules) } else { None };
@@ -160,7 +182,12 @@ async fn export_entries(
 
     let (slot, reserved) = admit(&api, caller)?;
 
-    // The first page is read before the response begins, because it decides the headers.
+    // The first page is read before the response begins, because it decides the headers. The read
+    // is repeated once if retention deletes the oldest records meanwhile.
+    //
+    // `resolve` turns the period into a range of records, and `has_start` is false if the period
+    // may begin in deleted ones. Two checks for advice run beside the search: `unrecognized` looks
+    // for entries in an unknown log format, and `lacking` for topics without a filtered field.
     let (mut first, (lacking, unrecognized), mut search, has_start) = retry_from_first(|| async {
         let mut search = search.clone();
         let has_start = api.resolve(&mut search, period).await?;
@@ -177,7 +204,8 @@ async fn export_entries(
     // tell them apart, the page is read again with the bounds ignored, and `load_page` fails if
     // events are still unevaluated.
     let unevaluated = first.0.found.unevaluated;
-    // Setting the flag must not make a search read events that otherwise reads none.
+    // `is_revised` is true if the filters read the content or the fields of events. Only such a
+    // search gets `ignores_bounds`, which must not make any other search read events.
     let filters_on_events = search.event.is_revised();
     // A reader of frames falls back on pages of `/v1/entries`, which count each unevaluated event.
     let may_ignore_bounds = filters_on_events && !is_framed;
@@ -186,7 +214,8 @@ async fn export_entries(
         first = api.locate_sorted(&search, position.clone()).await?;
     }
 
-    // `has_whole_period` is true because `X-Creto-Complete` reports pruned records instead.
+    // `has_whole_period` is true, which suppresses the warning about deleted (pruned) records,
+    // because the header `X-Creto-Complete` reports them instead.
     let since_ms = period[0];
     let is_empty = first.0.found.entries.is_empty();
     let page = FirstPage {
@@ -201,6 +230,7 @@ async fn export_entries(
         is_listing: false,
         is_count: false,
     };
+    // No damaged record is reported here (`None`), because one fails the export in `load_page`.
     let mut notices = omissions(None, unevaluated, first.0.is_other_version);
     notices.warnings.extend(api.stale_warning());
     notices.advice.extend(api.expiry_advice(has_start));
@@ -211,6 +241,7 @@ async fn export_entries(
 
     let header = Bytes::from(table.header());
     let access = access.map(|Extension(access)| access);
+    // The body outlives the request, so `detached` gives it backends that are not tied to it.
     let api = api.detached();
     let mut export = Export {
         api,
@@ -269,6 +300,7 @@ const fn content_headers(format: TableFormat, is_framed: bool) -> (&'static str,
 
 /// The request for the next page, which ends when the client leaves.
 struct Prefetch {
+    /// Where the page starts, so that `turn_page` can request it again.
     position: Position,
     task: JoinHandle<Result<SortedPage, ApiError>>,
 }
@@ -308,7 +340,9 @@ impl Drop for Prefetch {
 struct Export {
     api: Api,
     search: Search,
+    /// Formats the lines, by the requested format and columns.
     table: Arc<Table>,
+    /// Tells whether the caller still has the permissions with which the export began.
     access: Option<AccessCheck>,
     /// The export's share of the server's limit on streams, which another client can take over.
     slot: StreamSlot,
@@ -316,7 +350,8 @@ struct Export {
     _reserved: Charge,
     /// Whether the status is decided, so that a failure can only abort the body.
     has_responded: bool,
-    /// Whether the headers say that the rules of another release apply.
+    /// Whether the headers warn that nodes of another release evaluated the filters, as happens
+    /// during an upgrade.
     has_version_warning: bool,
     /// Whether an event that exceeds a bound of decoding may be evaluated by what was read of it.
     may_ignore_bounds: bool,
@@ -324,15 +359,19 @@ struct Export {
     has_unannounced_gap: bool,
     /// The entries of the current page that have no line yet.
     pending: VecDeque<(ListedEntry, EntryDetails)>,
-    /// The rules of topics, if the fields of those entries are still to be derived.
+    /// The rules with which `write_part` derives the fields of those entries. It is `None` if the
+    /// lines need no fields, or `load_page` has derived them already.
     rules: Option<Arc<[FieldRule]>>,
+    /// The memory into which each pending entry is unpacked for its line.
     views: ViewBuffer,
     /// The cursor after the current page.
     page_end: Option<String>,
-    /// The column with which the line of the first pending entry continues.
+    /// The column with which the line of the first pending entry continues. Each column may repeat
+    /// a long event, so a line can take several calls of `write_part`.
     column: usize,
     /// The line of a large event that is being streamed.
     large: Option<LargeLine>,
+    /// The request for the page after the current one, or `None` if that is the last.
     next: Option<Prefetch>,
 }
 
@@ -362,6 +401,10 @@ impl Export {
     }
 
     /// Makes a page the current one, and requests the next while this one is written.
+    ///
+    /// It fails if the page may lack matches in a way that the export cannot report: it skipped a
+    /// damaged record, nodes of another release made it and the headers do not say so, or it has
+    /// unevaluated events.
     async fn load_page(&mut self, (page, next): SortedPage) -> Result<(), ApiError> {
         if let Some(sequence) = page.found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
@@ -392,9 +435,10 @@ impl Export {
         // Costly fields are derived now, off the runtime's threads. Cheap ones wait for their line.
         self.rules = if needs_fields && !is_costly { Some(rules) } else { None };
         if needs_fields && is_costly {
-            // `describe` limits the bytes of large events per call, and a binary page may have more
-            // than `search.limit` entries, so each call gets at most that many. Entries that are
-            // listed by their values need no call.
+            // `describe` derives the fields. It limits the bytes of large events per call, and a
+            // page may have more than `search.limit` entries, so each call gets at most that many.
+            // Entries that are listed by their values need no call. The two kinds are taken in
+            // alternating runs, which keeps their order.
             let mut entries = entries.into_iter().peekable();
             while entries.len() > 0 {
                 let with_values =
@@ -435,7 +479,8 @@ impl Export {
         if !has_unannounced_gap {
             return Ok(());
         }
-        // The connection sends the lines in its buffer only while the body has none ready.
+        // The connection sends the lines in its buffer only while the body has none ready. Without
+        // this yield, the error would discard the last lines.
         tokio::task::yield_now().await;
         Err(ApiError::internal("events that may match were too costly to evaluate in full"))
     }
@@ -457,7 +502,8 @@ impl Export {
         entry: &ListedEntry,
         details: &mut EntryDetails,
     ) -> Result<bool, ApiError> {
-        // Columns may read much and write little.
+        // Columns may read much and write little, so filling a chunk can take long. This lets other
+        // tasks run meanwhile.
         tokio::task::consume_budget().await;
         if let Some(values) = entry.values() {
             let written = self.table.write_values(lines, values);
@@ -470,6 +516,8 @@ impl Export {
             *details = Fields::of_entry(view, event.as_deref(), mapping).assign_to(view);
         }
 
+        // A custom profile can take long, so `evaluate` runs it on a blocking thread. Either way,
+        // `next` is the column with which the line continues, or `None` if it is complete.
         let next = if self.table.runs_profiles(&view.topic) {
             let table = Arc::clone(&self.table);
             let column = self.column;
@@ -503,6 +551,8 @@ impl Export {
         let entry = &described.entry;
         let size = entry.size.unwrap_or(0);
         let mut charge = self.api.responding.charge(self.slot.caller);
+        // Before the response has begun, overload can still be reported with a status. Afterwards
+        // the export waits for the memory, because load must not abort it.
         while !charge.grow(LARGE_EVENT_BYTES.min(size as usize)) {
             if !self.has_responded {
                 return Err(ApiError::overloaded("this server holds too many unread responses"));
@@ -520,6 +570,7 @@ impl Export {
 
     /// Returns the next lines, or `None` after the last.
     async fn chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+        // Finish the line of a large event first, and then turn pages until one has entries.
         loop {
             self.check_admitted()?;
             if let Some(large) = &mut self.large {
@@ -561,8 +612,11 @@ impl Export {
         self.frame().await
     }
 
-    /// Returns a frame with the next lines of the current page. A line of several parts ends the
-    /// stream.
+    /// Returns a frame with the next lines of the current page.
+    ///
+    /// A frame holds only whole lines. At a line that needs several writes, or whose event is in
+    /// parts, the frame is therefore cut short and the stream ends. The client continues from the
+    /// last cursor that it got.
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
         self.check_admitted()?;
 
@@ -585,6 +639,8 @@ impl Export {
             frame.without_fields += u64::from(details.unevaluated);
         }
 
+        // A frame that finishes its page carries the page's cursor, which is `None` after the last
+        // page. Any other carries that of its last line. If it has no line, it is not sent.
         frame.next = match last {
             _ if self.pending.is_empty() && !is_cut_short => self.page_end.take(),
             Some(last) => Some(last.to_string()),
@@ -592,6 +648,7 @@ impl Export {
         };
         let head =
             serde_json::to_vec(&frame).map_err(|error| ApiError::internal(error.to_string()))?;
+        // `frame.bytes` leaves out the beginning of a line that was cut short.
         Ok(Some([&head[..], b"\n", &lines[..frame.bytes]].concat().into()))
     }
 }

@@ -1,13 +1,22 @@
 //! Parses the query string that searches, counts, exports and streams share into a `Search`.
 //!
-//! These routes read *entries*: stored events with their metadata, each under a *topic* (a label).
-//! *Fields* such as the actor are derived from an event by *rules* (a JSON path for one topic) and
-//! *profiles* (the rules for one log format).
+//! These routes read *entries*: stored events with their metadata, each under a *topic* (a label),
+//! in one of the ledger's numbered *records*. *Fields* such as the actor are derived from an event
+//! by *rules* (a JSON path for one topic) and *profiles* (the rules for one log format). Some
+//! profiles are *shipped* with each release. Further rules and profiles come from the server's
+//! configuration or from the request, and a search carries those to the nodes, which know no
+//! others.
 //!
 //! A *gateway* forwards a search to several nodes and compares their pages, so all must match
 //! alike. It sends `fieldsVersion`, the version of the shipped profiles, and `revision`, which
 //! counts the corrections within that version. A node that would match otherwise rejects the
 //! request.
+//!
+//! A route uses a `Filter` in two steps:
+//!
+//! 1. `Filter::parse` sorts the parameters into its fields as text, and checks the two above.
+//! 2. `Filter::search` validates the values, and narrows the search to the topics that the caller
+//!    may read. The route then sets the last record, the order and the limit.
 
 use crate::{
     backend::{
@@ -33,7 +42,8 @@ use jiff::tz::TimeZone;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 
-/// The header by which a gateway says that it passes the number of unevaluated events on.
+/// The header by which a gateway says that it tells its client the number of *unevaluated* events,
+/// those that were too costly to read in full and so may be missing from a result.
 pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
 const DEFAULT_LIMIT: usize = 100;
 /// The most `field` parameters. Each is evaluated for every entry that is examined.
@@ -209,7 +219,8 @@ impl Filter {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
         let mut filter = Self::default();
 
-        // A middleware has already checked the parameter `chain`.
+        // The parameter `chain` names the history to which a cursor belongs. A middleware has
+        // already checked it.
         for (name, value) in pairs.into_iter().filter(|(name, _)| name != "chain") {
             let list = match name.as_str() {
                 "topic" => Some(&mut filter.topic),
@@ -232,6 +243,7 @@ impl Filter {
                     others.iter_mut().find(|(other, _)| *other == name).map(|(_, slot)| &mut **slot)
                 }
             };
+            // `replace` also stores the value.
             let is_unknown_or_repeated = slot.is_none_or(|slot| slot.replace(value).is_some());
             if is_unknown_or_repeated {
                 let names = others
@@ -286,9 +298,11 @@ impl Filter {
         }
     }
 
-    /// Fails if the request demands a version or a revision that this server does not match by.
+    /// Fails if the request demands a `fieldsVersion` or a `revision` under which this server would
+    /// find other matches.
     fn check_release(&self) -> Result<(), ApiError> {
-        // The code is `bad_query`, with which releases that do not know the parameter reject it.
+        // Both errors have the code `bad_query`. An older release rejects an unknown parameter with
+        // the same code, so a gateway handles the two cases alike.
         if self.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
             let detail =
                 format!("the source profiles of this server have version {FIELDS_VERSION}");
@@ -298,8 +312,8 @@ impl Filter {
         }
 
         let is_other_revision = match &self.revision {
-            // An earlier revision is accepted: its gateway has no other request to fall back on,
-            // and accepts the page of either revision.
+            // An earlier revision is accepted. The gateway that sends it has no other request to
+            // fall back on, and accepts a page that was matched by either revision.
             Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
             // A version without a revision comes from a gateway that knows no revisions. It would
             // accept the page of either release, so a query that they read differently is rejected.
@@ -319,7 +333,8 @@ impl Filter {
 
     /// Returns whether the request comes from an old gateway, which would show a page with
     /// unevaluated events as complete. An event is *unevaluated* if it exceeded a profile's work
-    /// limit or a *bound* of decoding (its length or depth).
+    /// limit or a *bound* of decoding (its length or depth). Such a gateway sends `fieldsVersion`,
+    /// but not the header `ACCEPT_UNEVALUATED`.
     pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
         self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
     }
@@ -388,7 +403,9 @@ impl Filter {
         Ok(profiles)
     }
 
-    /// Returns whether an event that exceeds a bound of decoding counts as evaluated.
+    /// Returns whether an event that is too long or too deeply nested to decode in full (it exceeds
+    /// a *bound*) counts as evaluated. The matches are the same either way; only the number of
+    /// unevaluated events differs.
     ///
     /// It does on request, and for a gateway of an earlier revision. Such a gateway blames a
     /// profile for every unevaluated event, and compares the page with those of nodes that know no
@@ -401,8 +418,9 @@ impl Filter {
         Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
     }
 
-    /// Returns the rules of the server and of the request that the search needs. A scan (a count or
-    /// a query) may need any of them, and other searches only those for the filtered fields.
+    /// Returns the rules of the server and of the request that the search needs. With `is_for_scan`
+    /// (a count, a query `q`, or the order of event times) it may need any of them. Other searches
+    /// need only those for the filtered fields.
     fn field_rules(
         &self,
         rules: &Rules,
@@ -444,6 +462,8 @@ impl Filter {
         let [since_ms, until_ms] = period_in(times, self.now_ms()?, &self.zone()?)?;
         let query = self.query()?;
         let is_for_scan = self.is_for_scan || query.is_some();
+        // The *subject* is what an event is about. `related` widens a filter on it, and is dropped
+        // if there is no such filter.
         let has_subject = self.subject.is_some()
             || self.subject_prefix.is_some()
             || query.as_ref().is_some_and(|query| query.names_subject());
@@ -464,6 +484,7 @@ impl Filter {
         let has_event_period = since_ms.or(until_ms).is_some();
         let rules = self.field_rules(rules, is_for_scan, has_event_period)?;
 
+        // Long values are cut to a fixed length when they are stored, so a filter is cut alike.
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
         let mut event = EventFilter {
             related: related && has_subject,
@@ -487,8 +508,8 @@ impl Filter {
             ..EventFilter::default()
         };
 
-        // A filter on the raw content needs profiles only if one of them unwraps or decodes events,
-        // and so exposes further paths.
+        // A filter on the raw content (`field` or `contains`) needs profiles only if one of them
+        // unwraps or decodes events, and so exposes further paths.
         let needs_layers =
             event.reads_content() && profiles.iter().any(|profile| profile.adds_paths());
         if is_for_scan || event.reads_fields() || needs_layers {
@@ -506,6 +527,8 @@ impl Filter {
         rules: &Rules,
     ) -> Result<Search, ApiError> {
         let event = self.event(rules)?;
+        // A query that can match only forbidden topics fails. One that also covers permitted topics
+        // runs on those, and gets a warning later.
         if let Some((grant, query)) = access.zip(event.query.as_ref()) {
             grant.check(query).map_err(|names| {
                 let detail = format!("this token may not read {names}");
@@ -515,6 +538,7 @@ impl Filter {
             })?;
         }
 
+        // A forbidden topic in the parameter `topic` always fails with 403.
         for topic in &self.topic {
             readable_topic(Some(topic), access)?;
         }
@@ -570,11 +594,13 @@ fn is_digest(text: &str) -> bool {
 /// Returns a searched topic that stores only salted digests of events, if the filters need more
 /// than a digest and so cannot match there.
 ///
-/// The server does not hash a subject for the caller, who could then test guesses without the salt.
+/// Such a topic can be searched by the salted digest (HMAC) of a subject, which the caller has to
+/// compute. If the server did that, the caller could test guesses without knowing the salt.
 pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
     let EventFilter { related, rules: own_rules, profiles, ignores_bounds, .. } =
         search.event.clone();
-    // This filter has the search's settings, but none of its conditions.
+    // This filter has the search's settings, but none of its conditions. If the search's own filter
+    // differs from it, that has a condition on the event.
     let unfiltered = EventFilter {
         related,
         rules: own_rules,

@@ -44,6 +44,10 @@ pub(crate) struct LargeLine {
 impl LargeLine {
     /// Starts the thread that writes the line of `described` in the format of `table`.
     ///
+    /// `described` is the event's metadata with the fields derived from it, and `event` is its
+    /// bytes. A large event is stored in several parts, and `event` is `None` if one of them is
+    /// lost.
+    ///
     /// `charge` reserves the event's memory in the server's limit, and is held as long as the
     /// event.
     pub(crate) fn start(
@@ -54,10 +58,15 @@ impl LargeLine {
     ) -> Self {
         let (sender, pieces) = mpsc::channel(1);
         let writer = spawn_blocking(move || {
+            // Binding `charge` moves it into the thread, which releases it when it ends.
             let (Described { mut entry, details, .. }, _charge) = (described, charge);
+            // Without named columns (`has_entry`), the line is the whole entry, with its event in
+            // Base64.
             entry.data = event.as_deref().filter(|_| table.has_entry()).map(encode_base64);
 
             let mut out = BufWriter::with_capacity(PIECE_BYTES, ChannelWriter(sender));
+            // `write_part` writes some columns, starting at `column`. It returns the next one, or
+            // `None` when the line is complete.
             let mut next = Some(0);
             while let Some(column) = next {
                 next = table.write_part(&mut out, &entry, &details, event.as_deref(), column)?;

@@ -9,6 +9,9 @@
 //!
 //! [`Api::locate`] chooses the way. [`Api::describe`] then derives *fields*, such as the actor,
 //! from each event, by *rules* (a JSON path for one topic) and *profiles* (rules for a log format).
+//!
+//! An event that is too large for one write is stored in *parts*, which have to be read and joined
+//! before its fields can be derived. Each page may do only a bounded amount of that work.
 
 use crate::{
     backend::context::{Api, unix_ms},
@@ -37,20 +40,24 @@ const BATCH: usize = 64;
 /// A batch also ends at this many bytes of events, because the work limit of profiles grows with
 /// them.
 const BATCH_BYTES: usize = 16 << 10;
-/// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
+/// A search with at least this `limit` is cheaper as a scan, for which the nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
 /// How long searches do without scans after the backend has rejected one.
 const SCAN_BACKOFF_MS: u64 = 10_000;
 
+/// The warning for `Matches::is_other_version`. The *history reader* is the server that searches
+/// old records in the archive.
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
     the filters matched by its source profiles and query rules; finish the upgrade";
 
+/// The warning for a page with events that were too costly to read in full.
 pub(crate) const UNEVALUATED_WARNING: &str = "some events are too long or too deeply wrapped to \
     decode, and are judged by the part that was read, or are left out because a source profile \
     exceeded its budget on them; try your own profiles with `cretoai fields`";
 
-/// Returns the error for a page with unevaluated events whose caller would not report them. An
-/// event is *unevaluated* if deriving its fields exceeded a work limit.
+/// Returns the error for a page with unevaluated events, if the caller is an old gateway that would
+/// present that page as complete. An event is *unevaluated* if deriving its fields exceeded a work
+/// limit.
 ///
 /// The code is not `bad_query`, after which a gateway would try another request.
 pub(crate) fn unevaluated_error(count: u64) -> ApiError {
@@ -113,6 +120,7 @@ impl LoadedEntry {
         let columns = (!names.is_empty())
             .then(|| column_values(&entry, event.as_deref(), names, mapping, cancellation));
 
+        // `assign_to` stores some fields in the entry, and returns those for which it has no place.
         let mut details = fields.assign_to(&mut entry);
         details.incomplete = is_incomplete;
         Described { entry, details, columns }
@@ -128,6 +136,8 @@ impl Api {
 
     /// Returns whether `error` says that the backend supports no scans, and if so suspends them.
     pub(crate) fn note_scan_failure(&self, error: &ApiError) -> bool {
+        // A gateway reports `older_nodes` if too few nodes understand the request. A backend
+        // without any scans reports `no_such_path`.
         let is_unknown = matches!(error.code(), "older_nodes" | "no_such_path");
         if is_unknown {
             self.without_scans_ms.store(unix_ms() + SCAN_BACKOFF_MS, Relaxed);
@@ -143,13 +153,15 @@ impl Api {
             return self.scan_entries(search).await.map(Some);
         }
 
-        // For other filters a scan is only an optimization. A node never prefers it, because
-        // gateways compare the pages of its searches.
+        // For other filters a scan is only an optimization, and only a gateway prefers it. A node
+        // never does, because gateways compare the pages of its searches, which must end where
+        // those of other nodes do.
         let may_scan = self.ledger.prefers_scans() && self.has_scans();
         if !may_scan {
             return Ok(None);
         }
 
+        // These filters usually leave few entries, which postings find directly.
         let selective_keys = [&search.subject, &search.sha256, &search.event.actor];
         let is_selective = selective_keys.iter().any(|key| key.is_some());
         let is_bulk_listing = search.limit >= LISTING_LIMIT && !is_selective;
@@ -202,7 +214,9 @@ impl Api {
         let mut is_other_version = false;
         let mut found = self.ledger.search(search.clone()).await;
 
-        // Each flag makes its own condition false, so there are at most two retries.
+        // `is_revised` and `is_versioned` say that the search demands the revision or the version.
+        // Each becomes false once its `accepts_any_*` flag is set, so there are at most two
+        // retries.
         while found.as_ref().is_err_and(|error| error.code() == "older_nodes") {
             let event = &mut search.event;
             // Nodes of an earlier version may not know the filters that need profiles.
@@ -253,6 +267,8 @@ impl Api {
         let (rules, profiles) = self.mapping(search);
         let mut entries = Vec::with_capacity(views.len());
         let mut allowance = PartAllowance { bytes: ASSEMBLED_BYTES, probes: PART_PROBES };
+        // If the client leaves, this future is dropped, and the guard stops the work on a blocking
+        // thread.
         let cancel = CancelOnDrop::default();
         let mut views = views.into_iter().map(EntryView::from);
 
@@ -299,6 +315,8 @@ impl Api {
             LoadedEntry { entry, event: None, is_assembled: false, is_incomplete: false };
 
         let size_in_parts = loaded.entry.parts.and(loaded.entry.size);
+        // The event is, in this order: stored in the entry itself; in parts that fit the allowance;
+        // too large, but checked for its first part, which retention deletes first; or left unread.
         match size_in_parts {
             None => loaded.event = loaded.entry.event(),
             Some(size) if size <= allowance.bytes => {
@@ -318,7 +336,8 @@ impl Api {
         loaded
     }
 
-    /// Runs CPU-heavy work on a blocking thread, once a permit is free.
+    /// Runs CPU-heavy work on a blocking thread. A semaphore that all requests share limits how
+    /// many such threads run, so this may wait for a permit.
     pub(crate) async fn evaluate<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -5,6 +5,9 @@
 //! event. Nobody reads the results of a named query, so a mistake in it would go unnoticed.
 //! `diagnose` therefore collects the *advice* that an interactive search would get from *probes*,
 //! which are small extra searches among the newest entries.
+//!
+//! The gateway calls `diagnose` in the background, and passes its named queries with that advice to
+//! `GET /v1/queries` in the extensions of the request.
 
 use crate::{
     backend::{
@@ -28,7 +31,8 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// The time for the probes of one check. Nobody waits for it, so it exceeds that of a search.
+/// The timeout for each of the two groups of probes in `diagnose`. No client waits for them, so it
+/// exceeds that of a search.
 const PROBE_TIME: Duration = Duration::from_secs(30);
 
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
@@ -109,6 +113,7 @@ async fn list_queries(
     queries: Option<Extension<NamedQueries>>,
 ) -> Result<Response, ApiError> {
     let Extension(NamedQueries(mut all)) = queries.unwrap_or_default();
+    // `access` is the set of topics that the caller may read. Without one, it may read all.
     all.retain(|(_, query)| access.as_ref().is_none_or(|grant| grant.may_match(query)));
     api.json(caller, &NamedQueryList { queries: all.into_iter().map(|(view, _)| view).collect() })
 }
@@ -123,8 +128,11 @@ pub struct Diagnosis {
     pub absent_fields: Vec<Field>,
 }
 
-/// Checks a query against the newest entries of all topics. The advice on unrecognized entries also
-/// covers the fields by which the matches are `counted`, and leaves out the `optional` ones.
+/// Checks a query against the newest entries of all topics.
+///
+/// One kind of advice is about *unrecognized* entries, in whose log format a needed field cannot be
+/// found. It covers the fields that the query filters by and those by which its matches are
+/// `counted`, and leaves out the `optional` ones.
 ///
 /// # Errors
 /// The ledger cannot be read.
@@ -134,17 +142,20 @@ pub async fn diagnose(
     counted: &[Field],
     optional: &[String],
 ) -> Result<Diagnosis, ApiError> {
-    // No request is behind this check, so it builds an `Api` of its own.
+    // No request is behind this check, so it builds an `Api` of its own. The 0 is the default time
+    // to wait for a write, and this check writes nothing.
     let Backends { reads, writes } = backends;
     let open = move |_: &Extensions| (Arc::clone(&reads), Some(Arc::clone(&writes)));
     let api = Api::open(&Arc::new(SharedState::new(Box::new(open), 0)), &Extensions::new());
 
     let mut everything =
         Search { to: MAX_INTEGER, descending: true, limit: 1, ..Search::default() };
-    // Narrow the range to the records that the server holds.
+    // `resolve` narrows the range to the records (the ledger's numbered batches) that the server
+    // holds. Its result, whether older ones were deleted, does not matter here.
     let unbounded_period = [None; 2];
     api.resolve(&mut everything, unbounded_period).await?;
 
+    // Rules and profiles say how fields are derived. The search has to carry them to the nodes.
     let rules = api.rules().fields.to_vec();
     let profiles = api.rules().profiles.to_vec();
     let event = EventFilter { query: Some(query.clone()), rules, profiles, ..Default::default() };
@@ -152,14 +163,17 @@ pub async fn diagnose(
     let search = Search { event, ..everything.clone() };
 
     let mut advice = query_advice(&search).to_vec();
+    // The ledger has no record yet, so there is nothing to probe.
     if search.is_empty() {
         return Ok(Diagnosis { advice, ..Diagnosis::default() });
     }
 
-    // One page of a scan is enough to tell whether the query has recent matches.
+    // The probes look harder if the query has no match. One bounded page of the newest entries is
+    // enough to tell whether it has recent ones.
     let is_thorough = false;
     let is_empty = api.recent_match(&search, None, is_thorough).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
+    // This is the check for unrecognized entries.
     match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
         // Nodes of an older release cannot do this check. The others still work.
         Err(error) if error.code() == "older_nodes" => {}

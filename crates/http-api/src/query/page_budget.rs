@@ -5,6 +5,14 @@
 //! *budget*, a number of entries, is spent, so that nodes end it alike. The budget is sized by the
 //! time that the previous page took.
 //!
+//! Within one response, the budget develops as follows:
+//!
+//! 1. The caller sets the first one, usually `FIRST_BUDGET`.
+//! 2. After each page, it is scaled so that the next page takes about `PAGE_TIME`.
+//! 3. It may thus exceed `MAX_BUDGET`, which makes the page *large*. Such a page has a timeout.
+//! 4. If a large page fails or times out, it is repeated with an ordinary budget, and no later page
+//!    of that response is large.
+//!
 //! A *profile* is a set of rules that derives fields from events. The *history reader* serves old
 //! records from an object store.
 
@@ -13,7 +21,9 @@ use cretoai_search::{Scan, Scanned, Search};
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
+/// The budget of a first page, when nothing is known about the speed.
 pub(crate) const FIRST_BUDGET: u64 = 1 << 15;
+/// The smallest budget, however slow the last page was.
 const MIN_BUDGET: u64 = 1 << 12;
 /// A node ends a page with this budget in time, even if it has to read every event.
 pub(crate) const MAX_BUDGET: u64 = 1 << 19;
@@ -21,8 +31,8 @@ pub(crate) const MAX_BUDGET: u64 = 1 << 19;
 /// the index decides the matches. But it may run into records that have to be read, and older
 /// servers reject it. So if it fails or times out, it is repeated with a smaller budget.
 pub(crate) const MAX_LARGE_BUDGET: u64 = 1 << 25;
-/// This outlasts a page of the history reader, and the delay after which a gateway tries another
-/// node.
+/// The timeout of a large page. It is longer than a page of the history reader normally takes, and
+/// than the delay after which a gateway tries another node.
 const LARGE_PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A custom profile may make each entry far more costly, so it divides the first and the smallest
 /// budget by this.
@@ -54,6 +64,7 @@ fn next_budget_up_to(limit: u64, Scan { search, budget, .. }: &Scan, elapsed: Du
 
 /// Sizes the pages of one response.
 pub(crate) struct PageSizer {
+    /// When the work on the response began. `SEARCH_DEADLINE` counts from then.
     pub(crate) started: Instant,
     /// The largest budget. It drops to [`MAX_BUDGET`] once a large page has failed, or nodes of
     /// another release have responded.
@@ -70,8 +81,10 @@ impl PageSizer {
         Self { started: Instant::now(), limit: MAX_LARGE_BUDGET, fallback, has_page: false }
     }
 
-    /// Fetches a page, and sets the scan's budget for the next one. Returns `None` if a large page
-    /// has to be repeated.
+    /// Fetches a page with `fetch`, and sets the scan's budget for the next one.
+    ///
+    /// Returns `None` if a large page failed or timed out. The scan then has a smaller budget, and
+    /// the caller may call this again for the same page.
     pub(crate) async fn fetch<F: Future<Output = Result<Scanned, ApiError>>>(
         &mut self,
         scan: &mut Scan,
@@ -90,8 +103,9 @@ impl PageSizer {
             }
             match result {
                 Ok(Ok(page)) => page,
-                // A response needs one page, and the history reader takes as long for a small one.
-                // So a late first page keeps running beside its repetition.
+                // The timeout has passed, and the response has no page yet. It needs one, and the
+                // history reader takes as long for a small page as for a large one. So the late
+                // request keeps running beside its repetition, and the first page to arrive wins.
                 Err(_) if !self.has_page => tokio::select! {
                     Ok(page) = fetching => page,
                     page = fetch(scan.clone()) => page?,
@@ -102,6 +116,7 @@ impl PageSizer {
         };
 
         self.has_page = true;
+        // Nodes of another release have responded, and those may reject a large page.
         if page.is_other_revision {
             self.limit = MAX_BUDGET;
         }

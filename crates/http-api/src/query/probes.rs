@@ -5,9 +5,17 @@
 //! spent. A *field* is a value such as the actor, derived from an event; a *member* is a key of the
 //! event's JSON. KQL is Kibana's query syntax, which reads some queries unlike the default.
 //!
-//! A probe yields advice, so its failure only leaves that out. The exception is the sample of
-//! fields: without it a misspelt field looks like "nothing happened", so its callers report a
-//! failure.
+//! There are three kinds of check:
+//!
+//! - `probe` looks for a recent entry that another reading of the query would judge differently.
+//! - `untimed_advice` counts the events that a filter on the event time omits because they name no
+//!   time.
+//! - `lacking` takes a *sample*, one scan of the newest entries, to find the topics that do not
+//!   have a filtered field.
+//!
+//! A probe yields advice, so its failure only leaves that out, and errors are dropped with `ok()?`.
+//! The exception is the sample: without it a misspelt field looks like "nothing happened", so its
+//! callers report a failure.
 
 use crate::{
     backend::{context::Api, grant::TopicGrant},
@@ -38,6 +46,8 @@ const MAX_LACKING: usize = 1_000;
 const MAX_WORDS: usize = 3;
 
 /// Returns a search with another query, in the same topics and records.
+///
+/// The probes' queries have no relative time, so they are parsed with a clock of 0.
 fn with_query(search: &Search, text: &str) -> Option<Search> {
     let mut search = search.clone();
     search.event.query =
@@ -47,12 +57,16 @@ fn with_query(search: &Search, text: &str) -> Option<Search> {
 
 impl Api {
     /// Returns the newest match within one page of a scan, or within a second if `is_thorough`.
+    ///
+    /// A `selection` changes what counts as a match, for example to the entries that nearly match.
     pub(crate) async fn recent_match(
         &self,
         search: &Search,
         selection: Option<Selection>,
         is_thorough: bool,
     ) -> Result<Option<EntryView>, ApiError> {
+        // A large event is stored in parts. Without `skip_parts` it is tested like any other, and
+        // `Plain` asks for whole entries.
         let mut probe = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
         probe.listing = Listing::Plain;
         probe.event.selection = selection;
@@ -75,6 +89,7 @@ impl Api {
         search: &Search,
         deadline: Instant,
     ) -> Option<Notice> {
+        // `missing_event_time` is the search for those events, or `None` without such a filter.
         let search = Search { descending: false, ..search.missing_event_time()? };
         let scan = untimed_scan(search.clone(), scaled(SAMPLE_BUDGET, &search));
         let page = timeout_at(deadline, self.scan(&scan)).await.ok()?.ok()?;
@@ -98,12 +113,16 @@ impl Api {
     {
         let event = if entry.parts.is_some() { self.assemble(&entry).await } else { entry.event() };
         let mut search = search.clone();
+        // The guard stops the thread's work if the probe times out, or the client leaves.
         let _cancel = cancel_on_drop(&mut search);
         self.evaluate(move || describe(&search, &entry, event.as_deref())).await.ok()?
     }
 
     /// Returns advice if a looser reading of a query term would change whether a recent entry
     /// matches.
+    ///
+    /// For example, `actor:ada` misses an entry that has `ada` in another member. If the search
+    /// found nothing (`is_empty`), the probe is thorough.
     async fn near_miss(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let entry =
             self.recent_match(search, Some(Selection::NearMisses), is_empty).await.ok()??;
@@ -117,7 +136,8 @@ impl Api {
             search.differs_in_kql(entry, event).then(|| search.explain_kql_difference(entry, event))
         };
 
-        // The search for a rare word has just read the whole period, and must not do so twice.
+        // A search for a rare word without a field has just read the whole period, and a thorough
+        // probe would do so again. With `has_matches` false, `possible_names` lists all such words.
         let has_matches = false;
         let has_bare_word = query.possible_names(has_matches).next().is_some();
         let is_thorough = is_empty && !has_bare_word;
@@ -125,13 +145,15 @@ impl Api {
         self.describe_entry(search, probe.await.ok()??, describe).await
     }
 
-    /// Finds a word of the query that recent events have as a member's name, but in no value.
+    /// Returns advice if a word of the query occurs in recent events as a member's name, but in no
+    /// value. A word matches only values, so its author probably meant `NAME:*`.
     async fn member_name(&self, search: &Search, is_empty: bool) -> Option<Notice> {
         let names = search.event.query.as_ref()?.possible_names(!is_empty);
         let words: Vec<String> = names.take(MAX_WORDS).map(String::from).collect();
         let is_thorough = false;
         for word in words {
-            // Only a phrase with a quote and a colon matches names.
+            // This searches for the text `"word":`, because only a phrase with a quote and a colon
+            // matches names.
             let as_name = with_query(search, &format!(r#""\"{word}\":""#))?;
             let Some(entry) = self.recent_match(&as_name, None, is_thorough).await.ok()? else {
                 continue;
@@ -164,6 +186,8 @@ impl Api {
         )
         .await;
 
+        // The first `flatten` drops the probes that timed out, and the second those that found
+        // nothing.
         let found = [near_miss.map(Option::flatten), difference, name];
         found.into_iter().flatten().flatten().collect()
     }
@@ -176,7 +200,7 @@ impl Api {
     ) -> Result<Option<BTreeSet<String>>, ApiError> {
         let Some(search) = with_query(scope, query) else { return Ok(None) };
         let by_topic = Grouping { by: vec![Field::Topic], ..Grouping::default() };
-        // The scope may have one record more than the sample.
+        // The scope may have one record more than the sample, so the budget is larger.
         let scan = Scan { search, goal: Goal::Counts(by_topic), budget: 2 * SAMPLE_BUDGET };
         let page = self.scan(&scan).await?;
 
@@ -195,6 +219,8 @@ impl Api {
         search: &Search,
         sample: &mut Scanned,
     ) -> Result<(), ApiError> {
+        // `sample.fields` maps each topic to the filtered fields that it has. Only those that a
+        // file entry has can be in doubt.
         let is_member = |name: &&String| FILE_ENTRY_MEMBERS.contains(&name.trim_start_matches('/'));
         let names: BTreeSet<_> =
             sample.fields.values().flatten().filter(is_member).cloned().collect();
@@ -204,6 +230,8 @@ impl Api {
             return Ok(());
         }
 
+        // `scope` has the topics and records of the sample, without any filter. The sample ran
+        // backwards from `search.to`, so its cursor marks its oldest record.
         let rules = search.event.rules.clone();
         let profiles = search.event.profiles.clone();
         let scope = Search {
@@ -221,6 +249,8 @@ impl Api {
         let imported = self.topics_with(&scope, &file_entries).await?;
         let Some(imported) = imported.filter(|topics| !topics.is_empty()) else { return Ok(()) };
 
+        // A topic with a file entry loses the field unless one of its other entries has it too. If
+        // one page cannot tell, the field stays.
         for name in names {
             let query = format!("{name}:* AND NOT {file_entries}");
             let Some(with_events) = self.topics_with(&scope, &query).await? else { continue };
@@ -235,8 +265,9 @@ impl Api {
 
     /// Returns which of the filtered fields each topic has in its newest events.
     pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
-        // Older nodes reject a query in extended syntax although they can scan, so such a failure
-        // must not suspend all scans.
+        // `note_scan_failure` suspends all scans for a while if the nodes seem too old for them.
+        // But older nodes also reject a query in the newer (extended) syntax although they can
+        // scan, so such a failure is not reported to it.
         let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
         let search = Search { descending: true, skip_parts: false, ..search.clone() };
         let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
@@ -271,6 +302,8 @@ impl Api {
             limit: 1,
             ..Search::default()
         };
+        // The query may limit the topics too, as in `topic:audit`. `TopicGrant`, otherwise a
+        // caller's permissions, serves here only to intersect those topics with the search's.
         if let Some((names, prefixes)) =
             search.event.query.as_ref().and_then(|query| query.topic_bounds())
         {
@@ -282,6 +315,8 @@ impl Api {
         let page = self.scan(&scan).await?;
         match page.entries.first().map(|newest| newest.cursor().sequence) {
             Some(to) => self.sample_fields(&Search { to, ..search.clone() }).await,
+            // No entry of those topics was found. This page has no fields, and its cursor tells
+            // `lacking` whether the whole range was examined.
             None => Ok(page),
         }
     }
@@ -304,6 +339,8 @@ impl Api {
             return None;
         }
 
+        // `elsewhere` says that another topic has the field, so its name is not misspelt. `sampled`
+        // says that only a part of the range was examined.
         let topics_lacking = |field: &Field| {
             let without = page.fields.iter().filter(|(_, names)| !names.contains(field.name()));
             let mut lacking = Lacking::default();

@@ -5,6 +5,10 @@
 //! until its *budget*, a number of entries, is spent. No clock ends a page, so honest nodes return
 //! equal pages. The parameter `goal` selects the output: the matching entries, their counts, the
 //! derived fields that they have, or their sort keys by event time.
+//!
+//! A page is JSON, unless the header `Accept` names a `ScanForm`: a compact binary encoding, or
+//! only the hash of that encoding. A gateway can thus get the page from one node, and have others
+//! confirm it by its hash.
 
 use crate::{
     backend::{
@@ -67,6 +71,8 @@ impl ScanPage {
     /// # Errors
     /// The page does not cover its whole range, or its cursor is malformed.
     pub fn into_scanned(mut self) -> Result<Scanned, &'static str> {
+        // `complete` is false if the node has deleted the first records of the range. It does not
+        // say that the scan has ended; the absence of `next` does.
         if !self.counts.complete {
             return Err("the page of a scan covers only a part of its range");
         }
@@ -78,7 +84,8 @@ impl ScanPage {
         Ok(Scanned { entries, counts, fields, keys, next, ..Scanned::default() })
     }
 
-    /// Encodes the page and `entries` in [`ScanForm::Binary`].
+    /// Encodes the page and `entries` in [`ScanForm::Binary`]: a line of JSON, followed by the
+    /// entries. The page's own `entries` must be empty.
     fn encode(&self, entries: &[ListedEntry]) -> io::Result<Vec<u8>> {
         let mut body = serde_json::to_vec(self)?;
         body.push(b'\n');
@@ -159,6 +166,8 @@ async fn scan_page(
     // The work stops soon after the client has left.
     end_with_caller();
 
+    // `Filter` parses the parameters that all searches share, and stores this route's own in the
+    // variables that are listed here.
     let mut paging = Paging::default();
     let mut counted = GroupingParameters::default();
     let mut single = [
@@ -176,7 +185,11 @@ async fn scan_page(
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
 
+    // This is true for an old gateway, which would not tell its client about *unevaluated* events,
+    // those that were too costly to read in full. It gets an error instead of such a page.
     let hides_unevaluated = filter.hides_unevaluated(&headers);
+    // The rules say how fields such as the actor are derived from events. A scan keeps all of them,
+    // and covers only the topics that the caller may read (`access`).
     let rules = api.rules();
     let mut search = filter.for_scan().search(access.as_deref(), &rules)?;
     let to = sequence("to", paging.to.as_deref())?;
@@ -187,6 +200,8 @@ async fn scan_page(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
 
+    // Only pages of entries and counts may have a budget beyond what a node can surely read in
+    // time. A gateway repeats such a page with a smaller budget if it is too slow.
     let may_be_large = matches!(paging.goal.as_deref(), None | Some("entries" | "counts"));
     let limit = if may_be_large { MAX_LARGE_BUDGET } else { MAX_BUDGET };
     let budget = paging.budget.map(|text| number("budget", &text, 1..=limit)).transpose()?;
@@ -203,16 +218,18 @@ async fn scan_page(
         }
     };
 
-    // A gateway may ask for column values instead of events. This server's own rules could change
-    // those values, so with any it responds in JSON with the events.
+    // `Accept` also names a *listing*, which says how much of each entry the page holds. A gateway
+    // may ask for column values instead of events. This server's own rules could change those
+    // values, so if it has any, it ignores that request and responds in JSON with the events.
     let has_own_rules = !rules.fields.is_empty() || !rules.profiles.is_empty();
     let requested = ScanForm::requested(&headers);
     let is_possible = |listing: &Listing| !(has_own_rules && matches!(listing, Listing::Values(_)));
     let (form, listing) = requested.filter(|(_, listing)| is_possible(listing)).unzip();
     search.listing = listing.unwrap_or_default();
 
-    // A page must cover the requested range, so a node that lacks record `to` fails. If that node
-    // is catching up, `absence` turns its "not found" into "not current".
+    // A page must cover the requested range. `resolve` cuts `search.to` down to the node's newest
+    // record, so a smaller `search.to` means that the node lacks record `to`, and the request
+    // fails. If the node is behind the cluster, `absence` turns that 404 into a 503.
     let absence = api.absence()?;
     let unbounded_period = [None; 2];
     let complete = api.resolve(&mut search, unbounded_period).await?;
@@ -223,6 +240,7 @@ async fn scan_page(
     let scan = Scan { search, goal: output, budget: budget.unwrap_or(FIRST_BUDGET) };
     let Scanned { entries, mut counts, fields, keys, next, unreadable, .. } =
         api.scan(&scan).await?;
+    // The scan has skipped a damaged record, so this page would differ from those of other nodes.
     if let Some(sequence) = unreadable {
         return Err(api.ledger.unreadable_error(sequence));
     }

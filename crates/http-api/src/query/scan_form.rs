@@ -5,6 +5,20 @@
 //! says how much of each *entry* (a stored event with its metadata) the page holds.
 //!
 //! The gateway names a form in `Accept`. A node that does not know that form responds with JSON.
+//!
+//! The media type combines the form and the listing, for example:
+//!
+//! ```text
+//! application/vnd.creto.scan;listing=plain
+//! application/vnd.creto.scan-hash;listing=brief
+//! ```
+//!
+//! The listings are, from the largest entries to the smallest:
+//!
+//! - `Plain`: whole entries, up to the search's limit.
+//! - `Long`: whole entries, also beyond that limit.
+//! - `Brief`: as `Long`, but an entry that has its event may lack its id, digest and subject.
+//! - `Values`: as `Brief`, but an entry may have only the values of the named columns.
 
 use axum::http::{HeaderMap, header::ACCEPT};
 use cretoai_search::{Field, Listing, REVISION};
@@ -38,7 +52,9 @@ impl ScanForm {
                     utf8_percent_encode(column.name(), NON_ALPHANUMERIC).to_string()
                 };
                 let names = Vec::from_iter(columns.iter().map(encode)).join(SEPARATOR);
-                // A node of another revision would derive other values, so it must not match.
+                // `REVISION` counts the corrections to how values are derived from events. A node
+                // of another revision would derive other values, so it must not recognize this
+                // media type, and responds with JSON.
                 format!("values;revision={REVISION}{COLUMNS}{names}")
             }
         };
@@ -47,6 +63,8 @@ impl ScanForm {
 
     /// Returns the form and listing whose media type equals the `Accept` header, if there are any.
     pub(crate) fn requested(headers: &HeaderMap) -> Option<(Self, Listing)> {
+        // The header is compared with the text of every candidate instead of being parsed, so any
+        // difference, such as another revision, means that the form is unknown.
         let accepted = headers.get(ACCEPT)?;
         [Listing::Plain, Listing::Long, Listing::Brief]
             .into_iter()
@@ -56,7 +74,8 @@ impl ScanForm {
     }
 }
 
-/// Returns the listing for the columns that a media type names, if it names any.
+/// Returns the listing for the columns that a media type names, if it names any. It is also `None`
+/// if one of them, such as `sha256`, cannot be listed as a value.
 fn listing_of_values(media_type: &str) -> Option<Listing> {
     let (_, names) = media_type.split_once(COLUMNS)?;
     let decode = |name| Some(Field::named(&percent_decode_str(name).decode_utf8().ok()?));

@@ -18,9 +18,10 @@ use cretoai_search::{EventFilter, Found, Goal, ListedEntry, Scan, Scanned, Searc
 use std::time::Duration;
 use tokio::time::timeout_at;
 
-/// The first budget of a search for an actor or a subject. It is large because the index names the
-/// candidates, even if a custom rule defines the field. Later responses do not start with it, in
-/// case the index is being rebuilt.
+/// The first budget of a search for an actor or a subject (what an event is about). It is large
+/// because the index names the candidates, even if a custom rule defines the field, so that few
+/// entries are read. A request with a cursor starts with `FIRST_BUDGET` instead, in case the index
+/// is being rebuilt and such a page is slow.
 const KEYED_BUDGET: u64 = 1 << 22;
 /// A search starts no further page after this time.
 pub(crate) const SEARCH_TIME: Duration = Duration::from_secs(1);
@@ -30,7 +31,10 @@ const MATCH_TIME: Duration = Duration::from_millis(400);
 pub(crate) const SEARCH_BYTES: usize = 2 << 20;
 
 impl Api {
-    /// Fetches one page of a scan. If the nodes are too old for this revision, it accepts any.
+    /// Fetches one page of a scan.
+    ///
+    /// A scan that reads events (`is_revised`) demands this server's revision from the nodes. If
+    /// too few have it, the error is `older_nodes`, and the scan is repeated without that demand.
     pub(crate) async fn scan(&self, scan: &Scan) -> Result<Scanned, ApiError> {
         if scan.search.is_empty() {
             return Ok(Scanned::default());
@@ -46,7 +50,8 @@ impl Api {
         scan.search.event.accepts_any_revision = true;
         match self.ledger.scan(scan).await {
             Ok(page) => Ok(Scanned { is_other_revision: true, ..page }),
-            // The older nodes cannot parse the query, so the first error names the real cause.
+            // The nodes gave no common response, because the older ones cannot parse the query. The
+            // first error names the real cause.
             Err(error) if error.code() == "no_agreement" => Err(revision_error),
             Err(error) => Err(error),
         }
@@ -64,6 +69,7 @@ impl Api {
             self.scan(&scan).await?;
 
         let ends_range = next.is_none();
+        // The pages of an export may hold more entries than the limit.
         let exceeds_limit = entries.len() > search.limit;
         // A page that is full of matches ends at the last of them.
         let ends_at_match = next == entries.last().map(ListedEntry::cursor);
@@ -75,7 +81,7 @@ impl Api {
         Ok(Some(Matches { found, is_other_version: is_other_revision }))
     }
 
-    /// Scans until a page is full, or for about a second.
+    /// Scans until a response is full, or for about a second.
     pub(crate) async fn scan_entries(&self, search: &Search) -> Result<Matches, ApiError> {
         scan_entries(&|scan| async move { self.scan(&scan).await }, search).await
     }
@@ -86,11 +92,14 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     fetch: &impl Fn(Scan) -> F,
     search: &Search,
 ) -> Result<Matches, ApiError> {
+    // A keyed search is one for an actor, a subject or a digest. A `selection` changes which
+    // entries match, for example to the near misses, so such a scan gets the ordinary budget.
     let EventFilter { selection, .. } = &search.event;
     let is_indexed = search.is_keyed() && selection.is_none();
     let budget = if is_indexed && search.cursor.is_none() { KEYED_BUDGET } else { FIRST_BUDGET };
     let mut scan =
         Scan { search: search.clone(), goal: Goal::Entries, budget: scaled(budget, search) };
+    // After each page, `sizer` writes a new budget into `scan`, by the time that the page took.
     let mut sizer = PageSizer::new(search);
     let mut matches = Matches::default();
     let started = sizer.started;
@@ -102,12 +111,15 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
     loop {
         let fetching = sizer.fetch(&mut scan, fetch);
         let has_matches = !found.entries.is_empty();
-        // The first page has no deadline, because a response needs its cursor.
+        // The first page is not subject to `SEARCH_DEADLINE`, because a response needs its cursor.
+        // The loop ends at a page without a cursor, so `next` is `None` only before the first.
         let is_first_page = found.next.is_none();
         let page = if is_first_page {
             fetching.await?
         } else {
-            // On a failure, the matches so far are returned. The next request reports it.
+            // A timeout ends the response at the last cursor. So does an error or a damaged record
+            // (`unreadable`) if there are matches to return; the client's next request then meets
+            // that failure itself.
             match timeout_at(started + SEARCH_DEADLINE, fetching).await {
                 Err(_) => break,
                 Ok(Err(_) | Ok(Some(Scanned { unreadable: Some(_), .. }))) if has_matches => break,
@@ -115,7 +127,8 @@ async fn scan_entries<F: Future<Output = Result<Scanned, ApiError>>>(
             }
         };
         let Some(page) = page else {
-            // A large page failed, and is repeated with a smaller budget if there is time.
+            // A page with a very large budget failed or timed out, and `sizer` has lowered the
+            // budget. The page is repeated if there is time, and the first page in any case.
             if !is_first_page && is_late(found) {
                 break;
             }

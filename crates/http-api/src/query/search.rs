@@ -6,6 +6,15 @@
 //!
 //! The route resolves a query to a fixed range of sequences. A backend searches all of that range
 //! or fails, so honest nodes return equal pages and a gateway can compare them.
+//!
+//! A request takes these steps:
+//!
+//! 1. `Filter` parses the parameters into a `Search`, within the topics that the caller may read.
+//! 2. `Api::resolve` turns the period into sequences.
+//! 3. `Api::locate_sorted` finds one page of matches.
+//! 4. `Api::describe_with_columns` derives *fields*, such as the actor, from their events.
+//! 5. The page gets *warnings*, which say that entries may be missing, and *advice*, which says
+//!    that the query may not ask what was meant.
 
 use crate::{
     backend::{
@@ -40,6 +49,7 @@ use tokio::time::Instant;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
+/// The largest value of the parameter `limit`.
 pub(crate) const MAX_LIMIT: u64 = 1_000;
 
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
@@ -90,11 +100,14 @@ struct Page {
     next: Option<String>,
     from: u64,
     to: u64,
+    /// False if the period may begin in deleted records, or a damaged record was skipped.
     complete: bool,
     #[serde(flatten)]
     notices: NoticeMembers,
+    /// The filtered fields that some of the searched topics do not have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lacking: Vec<Lacking>,
+    /// The number of events that were too costly to read in full, and so may be missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     unevaluated: Option<NonZeroU64>,
 }
@@ -109,7 +122,8 @@ pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
 }
 
 impl Api {
-    /// Returns the server's configuration for incoming events, such as how fields are derived.
+    /// Returns the server's configuration for incoming events, such as how fields are derived. A
+    /// server that only reads the archive takes no writes, and has an empty one.
     pub(crate) fn rules(&self) -> Rules {
         self.writes.as_ref().and_then(|writes| writes.intake_rules()).unwrap_or_default()
     }
@@ -118,7 +132,9 @@ impl Api {
     async fn first_at(&self, first: Sequence, time_ms: u64) -> Result<u64, ApiError> {
         match self.ledger.first_since(first, time_ms).await {
             // A gateway's nodes refuse a time before their oldest record. Those that refused may
-            // hold less than others, so only the time of the first record settles the matter.
+            // hold fewer records than others, so the refusal alone proves nothing. The gateway
+            // therefore reads the time of its own first record, from that record's `proposal`. If
+            // `time_ms` is not after it, the first record is the result.
             Err(error) if error.is_before_first() => {
                 let first = self.ledger.first()?;
                 match self.ledger.proposal(first).await? {
@@ -130,8 +146,8 @@ impl Api {
         }
     }
 
-    /// Narrows a search to the records of a period that the server holds. Returns whether those
-    /// include the start of the period.
+    /// Narrows `search.from` and `search.to` to the records of a period that the server holds.
+    /// Returns false if the period may begin in records that retention has deleted (*pruned*).
     ///
     /// It fails if the search names a first record that retention has deleted.
     pub(crate) async fn resolve(
@@ -148,6 +164,7 @@ impl Api {
             let end = self.first_at(oldest_held, until).await?;
             search.to = search.to.min(end.saturating_sub(1));
         }
+        // From here on, `since` is a sequence: the first of the period, or 0 if that has no start.
         let since = match since {
             Some(since) => self.first_at(oldest_held, since).await?,
             None => 0,
@@ -189,7 +206,9 @@ impl Api {
         let may_skip = search.from == 0;
         let has_start = self.resolve(&mut search, period).await?;
 
-        // The checks for advice run concurrently with the search.
+        // Two checks for advice run concurrently with the search, for the first page only.
+        // `unrecognized` looks for entries in a log format from which a filtered field cannot be
+        // derived, and `lacking` for topics that do not have such a field.
         let is_first = may_skip && position.is_start();
         let unrecognized = self.unrecognized_advice(&search, &[], is_first);
         let checks = join(self.lacking(&search, is_first), unrecognized);
@@ -259,6 +278,8 @@ async fn search_entries(
     // The work stops soon after the client has left.
     end_with_caller();
 
+    // `Filter` parses the parameters that all searches share, and stores this route's own in the
+    // variables that are listed here.
     let Period { mut since, mut until, mut to } = Period::default();
     let Paging { mut order, mut sort, mut limit, mut skip_parts, mut column } = Paging::default();
     let mut paging = [
@@ -273,15 +294,20 @@ async fn search_entries(
     let mut filter = Filter::parse_with(&uri, &mut paging, &mut [("column", &mut column)])?;
     check_names("column", &column, MAX_COLUMNS)?;
 
+    // `position` is both the order, by record or by event time, and the place to start in it.
     let position = filter.position(sort.as_deref())?;
     let now_ms = filter.now_ms()?;
+    // This is true for an old gateway, which would present a page with unevaluated events as
+    // complete. It gets an error instead of such a page.
     let hides_unevaluated = filter.hides_unevaluated(&headers);
+    // `echo` is the response header that names the syntax in which `q` was read.
     let echo = filter.echo()?;
     let grant = access.as_deref();
     let mut search = filter.search(grant, &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(MAX_INTEGER, |to| to.0);
-    // A gateway compares the pages of its nodes, so their pages must not end by time (unpaced). A
-    // node, which never prefers scans, takes `to` as the sign of a gateway, which always sends it.
+    // A *paced* search ends its page when its time is up. A gateway compares the pages of its
+    // nodes, so a node must not do that for a gateway. Only a gateway's own backend prefers scans.
+    // Any other server recognizes a gateway's request by `to`, which gateways always send.
     api.is_unpaced = to.is_some() && !api.ledger.prefers_scans();
     search.descending = is_descending(order.as_deref())?;
     search.skip_parts = boolean("skipParts", skip_parts.as_deref())?;
@@ -297,12 +323,15 @@ async fn search_entries(
     {
         return Err(unevaluated_error(count.get()));
     }
+    // `with_chain` adds the id of the chain (the history) to which the cursor belongs, because a
+    // restore from a backup reuses sequences.
     let response = api.json(caller, &api.with_chain(page))?;
     Ok((echo, with_resolved_times(response, &search, period)).into_response())
 }
 
-/// Repeats a read once if it reached before the first record. That record may have advanced, by
-/// retention or because a gateway's nodes hold less than they claim.
+/// Repeats a read once if it asked for a record that has been deleted. The oldest record may have
+/// advanced during the read, by retention or because a gateway's nodes hold less than they claim.
+/// `read` has to look up the oldest record anew on each call.
 pub(crate) async fn retry_from_first<T, F: Future<Output = Result<T, ApiError>>>(
     read: impl Fn() -> F,
 ) -> Result<T, ApiError> {
@@ -333,7 +362,8 @@ pub(crate) fn with_resolved_times(
 fn resolved_times(times: [Option<u64>; 5]) -> String {
     let named = ["since", "until", "eventSince", "eventUntil", "now"].into_iter().zip(times);
     let pairs = named.filter_map(|(name, ms)| {
-        // The client sends the number back, so it has to parse.
+        // The client sends the number back, so a time that the parser would reject, such as one in
+        // 1970, is left out. The clock of 0 has no effect on an absolute time.
         Some(format!("{name}={}", parse_at(&ms?.to_string(), 0).ok()?))
     });
     pairs.collect::<Vec<_>>().join("&")

@@ -6,9 +6,9 @@
 //!
 //! A backend ends a page by its number of matches, so that all nodes end it alike. But each match
 //! may cost the decompression of a block, and a thousand of them take seconds on a slow host. So
-//! the loop requests a few matches at a time, and ends the page when its time is up. A slow host
-//! then gives more pages instead of a timeout. The history reader limits its own time, and gets one
-//! step.
+//! the loop requests a few matches at a time, in *steps*, and ends the page when its time is up. A
+//! slow host then gives more pages instead of a timeout. The history reader limits its own time, so
+//! a step in the bucket requests all the matches that the page still needs.
 
 use crate::{
     backend::context::Api,
@@ -31,8 +31,8 @@ const MIN_STEP: usize = 16;
 const STEP_TIME: Duration = Duration::from_millis(150);
 /// About this many entries of a record share a block.
 const BLOCK_ENTRIES: u32 = 256;
-/// A page ends by time only once its matches lie in this many blocks. Fewer are no work worth a
-/// page, so a small result comes whole however busy the host is.
+/// A page ends by time only once its matches lie in this many blocks. Fewer blocks are little work,
+/// so a small result comes in one page however busy the host is.
 const MIN_BLOCKS: usize = 64;
 
 /// Estimates the number of blocks that hold `entries`.
@@ -44,8 +44,10 @@ fn estimate_blocks(entries: &[ListedEntry]) -> usize {
     entries.chunk_by(|entry, next| block(entry) == block(next)).count()
 }
 
-/// Returns whether the next record of a search is before `boundary`, and so comes from the bucket.
+/// Returns whether the next record of a search is before `boundary`, the first record that the
+/// nodes hold, and so comes from the bucket.
 pub(crate) fn is_archived(search: &Search, boundary: u64) -> bool {
+    // These are the records of the range that remain after the search's cursor.
     let (first, last) = Pager::new(search).records().into_inner();
     (if search.descending { last } else { first }) < boundary
 }
@@ -56,7 +58,8 @@ impl Api {
         let mut step = search.clone();
         let started = Instant::now();
         let boundary = self.ledger.archived_before();
-        // A step in the bucket keeps the whole limit, but must not run on into the nodes' records.
+        // A step in the bucket keeps the whole limit. In ascending order it must therefore stop at
+        // the boundary, or it would run on into the nodes' records with that limit.
         if !is_archived(search, boundary) {
             step.limit = step.limit.min(FIRST_STEP);
         } else if !search.descending {
@@ -64,11 +67,14 @@ impl Api {
         }
 
         let mut page = self.search_once(&step).await?;
+        // `listed` and `elapsed` describe the latest step: its number of matches, and its duration.
         let mut listed = page.found.entries.len();
         let mut elapsed = started.elapsed();
         if page.found.next.is_none() && step.to < search.to {
-            // The bucket's part is done, and the nodes continue. The loop starts as if a full step
-            // had just taken `STEP_TIME`, so that it requests `FIRST_STEP` matches.
+            // The step was cut at the boundary and has reached it, so the nodes continue from
+            // there. The loop sizes each step by the previous one, whose real figures come from the
+            // bucket. They are replaced with those of a full step of `FIRST_STEP` matches that took
+            // exactly `STEP_TIME`, so that the loop goes on and requests `FIRST_STEP` matches.
             page.found.next = Some(step.end_of(step.to));
             step.limit = FIRST_STEP;
             listed = FIRST_STEP;
@@ -92,12 +98,15 @@ impl Api {
             let factor = STEP_TIME.div_duration_f64(elapsed).min(MAX_GROWTH);
             step.limit = ((step.limit as f64 * factor) as usize).max(MIN_STEP).min(remaining);
             step.cursor = found.next;
+            // A descending search has reached the bucket.
             if search.descending && is_archived(&step, boundary) {
                 step.limit = remaining;
             }
 
             let step_started = Instant::now();
-            // On a failure, the matches so far are returned. The next request reports it.
+            // After an error or at `SEARCH_DEADLINE`, the matches so far are returned with their
+            // cursor. If the failure persists, the first step of the client's next request reports
+            // it.
             let Ok(Ok(next)) = timeout_at(started + SEARCH_DEADLINE, self.search_once(&step)).await
             else {
                 return Ok(page);

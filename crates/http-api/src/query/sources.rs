@@ -4,6 +4,13 @@
 //! its *entries* (stored events) in a range of *records*, the ledger's batches, which are numbered
 //! by *sequence*. An *expected* sender is configured with an interval, and is *silent* if it has
 //! written nothing for longer than that.
+//!
+//! The response has up to three lists:
+//!
+//! 1. the sources that have entries in the period;
+//! 2. the expected senders, each with its last entry at any time;
+//! 3. at a *gateway* (the proxy that authenticates clients), the configured clients that may write,
+//!    including those that have never succeeded.
 
 use crate::{
     backend::{
@@ -39,7 +46,8 @@ pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
 
 /// Returns when `sender` last wrote, and whether that is more than `interval_ms` ago.
 ///
-/// It reads the ledger, so all gateways agree, also after a restart.
+/// It reads the ledger, so all gateways agree, also after a restart. Only the topics in `access`
+/// count, if that is given. A sender without any entry is silent.
 ///
 /// # Errors
 /// The server is stopping, or the search fails.
@@ -62,6 +70,7 @@ pub async fn sender_state(
         grant.restrict(&mut search);
     }
 
+    // The search is repeated once if retention deletes the oldest records while it runs.
     let last = retry_from_first(|| async {
         let mut search = Search { from: ledger.first()?.0, ..search.clone() };
         while !search.is_empty() {
@@ -97,13 +106,19 @@ async fn count(
     period: [Option<u64>; 2],
     interval_ms: Option<NonZeroU64>,
 ) -> Result<Sources, ApiError> {
+    // `resolve` turns the period into a range of records in `search`. It returns false if the
+    // period may begin in records that retention has deleted.
     let has_start = api.resolve(&mut search, period).await?;
+    // A search without any record or topic needs no backend. A census to which nothing is added
+    // gives the empty list.
     let list = if search.is_empty() {
         Census::new(&search, None).finish()
     } else {
         api.ledger.sources(search.clone(), interval_ms).await?
     };
 
+    // `hidden_warning` says that the admins have hidden entries of the range, which are not
+    // counted. `stale_warning` says that this server may lack the newest records.
     let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
     let warning = if is_future { Some(future_period()) } else { api.hidden_warning(&search).await };
     let damaged =
@@ -112,6 +127,7 @@ async fn count(
     let advice = Vec::from_iter(api.expiry_advice(has_start));
     let notices = Notices { warnings, advice }.members();
 
+    // The list's own `warning` is cleared, because `notices` supplies that JSON member.
     let list = SourceList { complete: has_start && list.complete, warning: None, ..list };
     Ok(Sources { list, notices })
 }
@@ -151,6 +167,8 @@ async fn list_sources(
     // The work stops soon after the client has left.
     end_with_caller();
 
+    // `Filter` parses the parameters that all searches share, and stores this route's own in the
+    // variables that are listed here.
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
     let mut others = [
         ("since", &mut since),
@@ -160,7 +178,9 @@ async fn list_sources(
     ];
     let rules = api.rules();
     let mut search = Filter::parse(&uri, &mut others)?.search(access.as_deref(), &rules)?;
-    // This route takes no `revision`, so the nodes of any revision may count by event time.
+    // A search that reads events normally demands that the nodes have this release's `revision` of
+    // the rules for matching. This route takes no such parameter, so nodes of any revision may
+    // count by event time.
     search.event.accepts_any_revision = true;
 
     // Of the filters of a search, only these apply to sources.
@@ -177,6 +197,9 @@ async fn list_sources(
     ];
     let is_unsupported = |(name, _): &(&str, _)| !supported.contains(name);
     if let Some((name, value)) = search.parameters().into_iter().find(is_unsupported) {
+        // These two say how fields are derived from events. The search also has them if the
+        // server's configuration sets them for a searched topic, so the caller may have sent
+        // neither.
         if matches!(name, "rule" | "profile") {
             let reason = "decides the event times of a topic, which therefore cannot be counted";
             return Err(bad(name, &value, reason, "name other topics, or use GET /v1/entries"));
@@ -196,6 +219,8 @@ async fn list_sources(
         if search.sender.as_ref().is_some_and(|requested| requested != sender) {
             continue;
         }
+        // Silence is measured by the clock of the write backend, which is never behind the newest
+        // record. A server that only reads the archive has none, and uses its own.
         let now_ms =
             api.writes.as_ref().map_or_else(|| Ok(unix_ms()), |writes| writes.time_ms())?;
         let state =

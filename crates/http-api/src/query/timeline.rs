@@ -1,15 +1,22 @@
 //! Pages through a search in the order of the times that the events themselves name.
 //!
 //! The ledger stores *entries* (events with their metadata) in order of arrival, in numbered
-//! batches called *records*. A *position* is a record's number and an index in it, and a *key* is
-//! an event time with a position. A *scan* examines a bounded number of entries per request.
+//! batches called *records*. An entry's position (a `Cursor`) is its record's number and its index
+//! in that record, and its *key* is its event time with that position. A *scan* examines a bounded
+//! number of entries per request.
 //!
-//! Any record may hold the next event, so each page takes one *pass* over the range. The pass keeps
-//! only the keys of one page, and narrows its period to the last of them, so that the index skips
-//! most records. The entries are read afterwards. Events without a time follow all others.
+//! Any record may hold the next event, so each page takes one *pass* over the whole range:
 //!
-//! The server keeps nothing between requests: a pass that runs out of time puts its position and
-//! its keys into the cursor.
+//! 1. The pass scans for keys after that of the previous page, and keeps the first `limit` of them.
+//! 2. Once it has that many, no event beyond the last kept key can enter the page. It narrows its
+//!    period to that key, so that the index skips most records.
+//! 3. At the end of the range, it reads the entries of the kept keys.
+//!
+//! Events without a time follow all others, in record order.
+//!
+//! The server keeps nothing between requests. A pass that runs out of time returns no entries, and
+//! puts its progress and its keys into the cursor that the client sends back. That cursor is the
+//! text of a `Position`, which is thus more than the position of an entry.
 
 use crate::{
     backend::context::Api,
@@ -42,7 +49,9 @@ pub(crate) struct Pass {
     scanned: Option<Cursor>,
     /// The first keys among the scanned entries. If there are fewer than `limit`, these are all.
     keys: Vec<SortKey>,
-    /// The most keys that the pass keeps. It is set once the pass has been interrupted.
+    /// The most keys that the pass keeps. It is set once the pass has been interrupted, and is then
+    /// at most `CURSOR_KEYS`: the cursor drops further keys, so the pass can no longer fill a
+    /// larger page.
     limit: Option<usize>,
 }
 
@@ -51,7 +60,8 @@ pub(crate) struct Pass {
 pub(crate) enum Position {
     /// In the order of the records.
     Recorded(Option<Cursor>),
-    /// After an entry whose event time has to be looked up.
+    /// In the order of event times, after the entry whose plain position the client has sent as its
+    /// cursor. That entry's event time has to be looked up first.
     Entry(Cursor),
     /// Among the events that name a time. The cursor is `tAFTER_SCANNED_LIMIT_KEY_KEY...`.
     Timed(Pass),
@@ -116,7 +126,9 @@ impl Position {
 impl Filter {
     /// Returns where the search starts in the order that `sort` names.
     ///
-    /// In the order of event times, the position takes over the filter's cursor.
+    /// In the order of event times, this also changes the filter. It removes the cursor, which the
+    /// position now holds and which may be no position of an entry. It also sets `is_for_scan`, so
+    /// that the search keeps the rules that derive event times.
     pub(crate) fn position(&mut self, sort: Option<&str>) -> Result<Position, ApiError> {
         let position = Position::parse(sort, self.cursor.as_deref())?;
         if !matches!(position, Position::Recorded(_)) {
@@ -158,6 +170,9 @@ impl Api {
         search: &Search,
         mut position: Position,
     ) -> Result<SortedPage, ApiError> {
+        // Each round either finishes the page or moves on to the next kind of position: from
+        // `Entry` to `Timed` or `Untimed`, and from `Timed` to `Untimed`. `next` is where the
+        // following page starts, or `None` after the last.
         let mut sorted = Matches { found: Found::default(), is_other_version: false };
         let next = loop {
             position = match position {
@@ -196,11 +211,15 @@ impl Api {
         let described = self.describe(search, entries).await?;
         match described.first().map(|first| first.entry.event_time_ms) {
             Some(Some(time_ms)) => Ok(Position::after(SortKey { time_ms, at })),
+            // The entry names no time, so all timed events come before it.
             _ => Ok(Position::Untimed(Some(at))),
         }
     }
 
-    /// Continues a pass, and fills the page if the pass finishes. Returns where to continue.
+    /// Continues a pass, and fills the page in the last argument if the pass finishes.
+    ///
+    /// Returns where to continue: in the same pass if time ran out, in a new pass after the page's
+    /// last key, or at the untimed events.
     async fn continue_pass(
         &self,
         search: &Search,
@@ -217,6 +236,8 @@ impl Api {
 
         loop {
             // Only events between the previous page and the last key so far can enter this page.
+            // `last` is `None` until the pass has `limit` keys. The period includes the times of
+            // both ends, because several events may share a millisecond.
             let last = keys.get(limit - 1).copied();
             let scan_started = Instant::now();
             let (low, high) = if search.descending { (last, after) } else { (after, last) };
@@ -229,7 +250,8 @@ impl Api {
             keys.extend(page.keys);
             SortKey::keep_first(&mut keys, limit, search.descending);
             found.unreadable = found.unreadable.or(page.unreadable);
-            // Every pass meets all events whose time is unknown, so only the first counts them.
+            // An *unevaluated* event was too costly to read, so its time is unknown. Every pass
+            // meets all of those, so only the pass for the first page counts them.
             found.unevaluated += if after.is_none() { page.counts.unevaluated } else { 0 };
 
             if page.next.is_none() {
@@ -263,6 +285,9 @@ impl Api {
         search: &Search,
         positions: &mut Vec<Cursor>,
     ) -> Result<Vec<ListedEntry>, ApiError> {
+        // `positions` is in the order of event times, but a scan reads in record order. So each
+        // round reads the lowest positions after `cursor`, and `read` collects the entries until
+        // they are put back in order at the end.
         let mut read = BTreeMap::<Cursor, ListedEntry>::new();
         let mut cursor = None;
         loop {
@@ -286,6 +311,7 @@ impl Api {
             if let Some(sequence) = page.unreadable {
                 return Err(self.ledger.unreadable_error(sequence));
             }
+            // The scan may end before `last`. The next round then continues where it stopped.
             cursor = Some(page.next.map_or(last, |next| next.clamp(first, last)));
             read.extend(page.entries.into_iter().map(|entry| (entry.cursor(), entry)));
 

@@ -8,6 +8,15 @@
 //! Each *scan* here has a fixed *budget* (the number of entries that it examines), so the cost does
 //! not grow with the period. Each keeps the topics of the caller's search, so the advice reveals
 //! nothing about others.
+//!
+//! For each field that a search needs, the check takes these steps:
+//!
+//! 1. It looks for the newest unrecognized entry. The index can find one among millions, but knows
+//!    only the profiles that ship with Creto. Where it cannot tell, the newest events are read
+//!    first.
+//! 2. If there is one, it counts such entries backwards from there, for the text of the advice.
+//!
+//! A *custom* profile comes from the server's configuration or from the request.
 
 use crate::{
     backend::context::Api,
@@ -25,11 +34,11 @@ use tokio::time::{Instant, timeout_at};
 /// The code of the advice.
 #[doc(hidden)]
 pub const UNRECOGNIZED_ENTRIES: &str = "unrecognized_entries";
-/// The entries that a scan examines even if it has to read each event.
+/// The budget of a scan that may have to read each event.
 const SAMPLE_BUDGET: u64 = 1 << 16;
-/// The entries among which a scan looks for one that the index points to.
+/// The budget of a scan in which the index names the candidates, so that few events are read.
 pub(crate) const INDEXED_BUDGET: u64 = 1 << 22;
-/// The time for all fields of a search. The search itself runs meanwhile.
+/// The timeout for the checks of all fields together. The caller's search runs meanwhile.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 /// The most senders whose names fit into a request.
 const MAX_BUSY_SENDERS: usize = 32;
@@ -40,6 +49,7 @@ struct Unrecognized {
     entries: u64,
     /// Whether the search has older records, which were not examined.
     is_partial: bool,
+    /// The newest of them, which the advice names as an example.
     newest: EntryView,
 }
 
@@ -85,7 +95,9 @@ impl Api {
         self.ledger.scan(Scan { search: search.clone(), goal: output, budget }).await
     }
 
-    /// Returns the senders that have too many entries to run a custom profile on each.
+    /// Returns the senders (authenticated clients) that have too many entries to run a custom
+    /// profile on each. The limit is the budget of a sample, which `scaled` lowers by the cost of
+    /// the search's profiles and query.
     async fn busy_senders(&self, search: &Search) -> Result<Vec<String>, ApiError> {
         let all = Search { event: EventFilter::default(), ..search.clone() };
         let by_sender = Goal::Counts(Grouping { by: vec![Field::Sender], ..Grouping::default() });
@@ -97,7 +109,11 @@ impl Api {
         Ok(busy.map(|sender| sender.value).collect())
     }
 
-    /// Finds the newest match through the index, among many entries of which only few can be read.
+    /// Finds the newest unrecognized entry through the index, among many entries of which only few
+    /// can be read.
+    ///
+    /// In a topic with a custom profile, the index cannot tell, and each candidate has to be read.
+    /// The entries of busy senders are therefore left out there.
     async fn indexed_match(
         &self,
         mut search: Search,
@@ -110,8 +126,9 @@ impl Api {
         }
 
         let mut page = self.sample(&search, Goal::Entries, INDEXED_BUDGET).await?;
-        // A scan ends at the nodes' first record. Without a second one, a source that only the
-        // archive has would go unnoticed, however few entries the nodes hold.
+        // Records before `boundary` are only in the archive, and a scan that starts in the nodes'
+        // records ends at that boundary. Without a second scan, a source that only the archive has
+        // would go unnoticed, however few entries the nodes hold.
         let boundary = self.ledger.archived_before();
         let is_at_boundary = page.next.is_some_and(|next| next.sequence <= boundary);
         if page.entries.is_empty() && is_at_boundary && !is_archived(&search, boundary) {
@@ -121,22 +138,25 @@ impl Api {
         Ok(page.entries.pop().map(EntryView::from))
     }
 
-    /// Finds the newest entry that lacks a field, and counts backwards from there.
+    /// Finds the newest entry that lacks a field, and counts backwards from there. Only the search
+    /// in the index has to end by `index_deadline`.
     async fn unrecognized(
         &self,
         search: &Search,
         field: &Field,
         index_deadline: Instant,
     ) -> Result<Option<Unrecognized>, ApiError> {
+        // The selection makes the scans return, instead of the search's matches, the entries that
+        // lack the field and could match if they had it.
         let mut search = Search { descending: true, skip_parts: false, limit: 1, ..search.clone() };
         let selection = Selection::Unrecognized { field: field.clone(), busy_senders: Vec::new() };
         search.listing = Listing::Plain;
         search.event.selection = Some(selection);
         let budget = scaled(SAMPLE_BUDGET, &search);
 
-        // The index has no messages, and does not know what a custom profile recognizes. In those
-        // cases a sample of the newest events is read first. The index then searches the `rest`:
-        // the older records, or all if there was no sample.
+        // The index does not hold the field `message`, and does not know what a custom profile
+        // recognizes. In those cases a sample of the newest events is read first. The index then
+        // searches the `rest`: the older records, or all if there was no sample.
         let is_indexed = *field != Field::Message;
         let mut newest = None;
         let mut rest = Some(search.clone());
@@ -157,11 +177,14 @@ impl Api {
         search.to = newest.sequence;
         let page = self.sample(&search, Goal::Counts(Grouping::default()), budget).await?;
         let is_partial = page.next.is_some() || page.unreadable.is_some();
+        // The count may spend its budget before it reaches `newest`, but that entry is known to
+        // exist.
         Ok(Some(Unrecognized { entries: page.counts.total.max(1), is_partial, newest }))
     }
 
     /// Returns the advice for the derived fields that a search filters or is `counted` by, except
-    /// for its optional ones.
+    /// for its optional ones. Those are the fields that the caller has declared that entries may
+    /// lack.
     ///
     /// # Errors
     /// Some entries could not be examined by the deadline, and the others gave no advice.
@@ -179,7 +202,7 @@ impl Api {
         }
         fields.retain(|field| !search.is_empty() && !search.event.optional_fields.contains(field));
 
-        // The fields that the same entries lack share a sentence.
+        // Fields that are missing from the same entries are grouped, and share one notice.
         let mut groups = Vec::<(Unrecognized, Vec<Field>)>::new();
         let mut failure = None;
         let last = fields.last().cloned();
@@ -209,7 +232,8 @@ impl Api {
     }
 
     /// Returns the advice for the first response to a search, or `None` if the entries could not be
-    /// examined. Without `is_enabled`, nothing is examined and the list is empty.
+    /// examined. Without `is_enabled`, nothing is examined and the list is empty. The same holds
+    /// while scans are suspended because older nodes have rejected one.
     pub(crate) async fn unrecognized_advice(
         &self,
         search: &Search,
@@ -223,7 +247,8 @@ impl Api {
     }
 }
 
-/// Returns the derived fields among some names, which may be spelt as in KQL.
+/// Returns the derived fields among the names of optional fields. A name may have the prefix
+/// `creto.`, as in KQL, Kibana's query syntax.
 pub(crate) fn optional_fields(names: &[String]) -> Vec<Field> {
     let field = |name: &String| {
         Field::prefixed(name).unwrap_or_else(|| Field::named(name.trim_start_matches('/')))

@@ -36,7 +36,8 @@ pub struct WritingClients {
     pub access_topic: Option<&'static str>,
 }
 
-/// The members of an event of the access log that describe a rejection.
+/// The members of an event of the access log that describe a rejection. `actor` is the client, and
+/// `target` is the topic to which it tried to write.
 #[derive(Deserialize)]
 struct RecordedRejection {
     actor: String,
@@ -47,6 +48,7 @@ struct RecordedRejection {
 
 /// Returns whether a client with `grant` may write to a topic that `search` covers.
 fn may_write_to(grant: Option<&TopicGrant>, search: &Search) -> bool {
+    // `restrict` intersects the topics of the search with those of the grant.
     let mut common = search.clone();
     if let Some(grant) = grant {
         grant.restrict(&mut common);
@@ -79,8 +81,8 @@ impl Api {
             _ => BTreeMap::new(),
         };
 
-        // A caller with some topics does not learn the names of others, unless it may read them in
-        // the access log anyway.
+        // A rejection names its topic. A caller that may read only some topics must not learn the
+        // names of others, so those are removed, unless it may read them in the access log anyway.
         let may_know = |topic: &String| {
             grant.is_none_or(|grant| {
                 grant.permits(Some(topic)) || grant.permits(configured.access_topic)
@@ -93,6 +95,7 @@ impl Api {
 
         let mut listed = Vec::new();
         for (client, _) in clients {
+            // The later one counts: that in this gateway's memory, or that in the access log.
             let rejections = [client.last_refusal.clone(), recorded.remove(&client.sender)];
             let rejections = rejections.into_iter().flatten().filter(is_in_period);
             let last_rejection =
@@ -104,8 +107,9 @@ impl Api {
         Ok(listed)
     }
 
-    /// Returns each client's last rejected write in the access log. It reads only the newest part
-    /// of `range`, and nothing that has moved from the nodes to the archive.
+    /// Returns each client's last rejected write in the access log, which is in `topic`. Of
+    /// `range`, it uses only the first and last record (the ledger's numbered batches). It reads
+    /// only the newest of those, and nothing that has moved from the nodes to the archive.
     async fn recorded_rejections(
         &self,
         topic: &str,
