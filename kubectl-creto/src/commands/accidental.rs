@@ -294,8 +294,8 @@ pub(super) async fn retire(
         secure.await.inspect_err(|_| {
             eprintln!(
                 "To resume chain {chain} instead of replacing it:\n  \
-                 kubectl patch creto {name} -n {} --type merge -p '{}'",
-                scope.namespace,
+                 kubectl patch creto {name}{} --type merge -p '{}'",
+                scope.flags(),
                 undo_drain(cluster)
             );
         })?;
