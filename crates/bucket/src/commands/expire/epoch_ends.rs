@@ -2,7 +2,7 @@
 //!
 //! An epoch's certificate names the chain hash of its last record, but not the time. Only that
 //! record's header proves when the epoch's keys were retired, so it must outlive the record: each
-//! [cutoff](crate::stores::cutoffs) keeps the headers before it. A header is checked against the
+//! [cutoff](crate::stores::CutoffStore) keeps the headers before it. A header is checked against the
 //! certificate, so it may come from anywhere.
 
 use crate::{
