@@ -6,23 +6,31 @@
 //! validator of the current epoch. That is a period with fixed validators, which begins with the
 //! genesis (the chain's first document) or with a change of the validators.
 //!
-//! Nodes may lie, so a fact is believed only if `w` of them report it. `w` is the weak quorum: so
-//! many that one is honest.
+//! Nodes may lie, so a fact about the chain, such as its newest record, is believed only if `w` of
+//! them report it alike. `w` is the weak quorum: one more than the number that may lie, such as 2
+//! of 4, so that at least one of them is honest.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`epoch`] | the validators of the newest epoch, proven from the genesis on |
 //! | [`roster`] | the members of an epoch, and the pod of each |
 //! | [`report`] | what one node reports about itself, and Kubernetes about its pod |
-//! | [`agree`] | facts that `w` nodes report alike: no others about the chain are believed |
+//! | [`agree`] | the facts about the chain that `w` nodes report alike |
 //! | [`participation`] | the state of each member |
 //! | [`budget`] | whether a member may be taken down now |
 //! | [`rollout`] | which member is restarted next |
 //! | [`membership`] | which node joins or leaves next |
 //!
-//! Invariant: a member counts towards the quorum that must stay only if it surely votes, and it is
-//! free to be taken down only if it surely does not. Everything is a pure function of its input.
-//! The crate knows the chain's types, and neither the Kubernetes API nor HTTP.
+//! To take a member down is to evict or delete its pod, as a rollout does. Normally that is allowed
+//! only if a quorum of the other members keeps voting. A member that casts no vote anyway, such as
+//! one whose pod is down, needs no such check, because the chain loses nothing.
+//!
+//! Invariant: doubt counts against a disruption. A member counts towards the quorum that must stay
+//! only if it surely votes, and it is exempt from the check only if it surely does not. So one that
+//! the operator merely cannot reach is neither counted nor exempt.
+//!
+//! Everything is a pure function of its input. The crate knows the chain's types, and neither the
+//! Kubernetes API nor HTTP.
 
 pub mod agree;
 pub mod budget;

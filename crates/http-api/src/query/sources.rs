@@ -178,9 +178,11 @@ async fn list_sources(
     ];
     let rules = api.rules();
     let mut search = Filter::parse(&uri, &mut others)?.search(access.as_deref(), &rules)?;
-    // A search that reads events normally demands that the nodes have this release's `revision` of
-    // the rules for matching. This route takes no such parameter, so nodes of any revision may
-    // count by event time.
+    // A search that looks into events, as `eventSince` and `eventUntil` do, normally adds the
+    // parameter `revision`, which demands that the nodes match events exactly as this release does.
+    // It is not among those `supported` below, so this route would reject its own search, here and
+    // on the nodes to which a gateway forwards it. This flag leaves the parameter out, at the price
+    // that nodes of any revision may count by event time.
     search.event.accepts_any_revision = true;
 
     // Of the filters of a search, only these apply to sources.
@@ -197,9 +199,11 @@ async fn list_sources(
     ];
     let is_unsupported = |(name, _): &(&str, _)| !supported.contains(name);
     if let Some((name, value)) = search.parameters().into_iter().find(is_unsupported) {
-        // These two say how fields are derived from events. The search also has them if the
-        // server's configuration sets them for a searched topic, so the caller may have sent
-        // neither.
+        // A *rule* or a *profile* says how fields are derived from a topic's events, here the time
+        // that an event names. Sources are counted only by the times that the built-in profiles
+        // derive, which the index stores, so the count would ignore these two and be wrong. The
+        // search also has them if the server's configuration sets them for a searched topic, so the
+        // caller may have sent neither, and gets an error of its own.
         if matches!(name, "rule" | "profile") {
             let reason = "decides the event times of a topic, which therefore cannot be counted";
             return Err(bad(name, &value, reason, "name other topics, or use GET /v1/entries"));

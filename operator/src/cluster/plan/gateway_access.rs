@@ -2,14 +2,26 @@
 //! is the proxy that authenticates clients, and it has a key by which the nodes recognize it. The
 //! planner uses this module to order its steps when `spec.api` changes.
 //!
-//! A node is closed if it serves only one key, and open if it serves everybody. A cluster that
-//! starts with authentication is closed from the start, and none of its nodes ever opens. Any other
-//! cluster is closed until a person has saved the backup key that the operator generated, because
-//! its backups would be unreadable if that key were lost.
+//! A *node* is *restricted* if it serves only the holder of one key, and *open* if it serves
+//! everybody. The node itself refuses the other clients, once `Step::AdmitGateway` has given it the
+//! key's fingerprint. The Service only decides where clients are sent.
 //!
-//! Apart from that, clients are never cut off. The nodes serve only the gateway once the Service
-//! selects it and all of its pods have its key. The Service selects the nodes again only once they
-//! serve everybody, and no route exposes the Service. External clients are admitted only while all
+//! A *cluster* is *closed* (`closes_nodes`) while a client that bypassed the gateway would evade
+//! one of its checks. No node of a closed cluster is opened. There are two such checks:
+//!
+//! - The spec has tokens or clients, so the gateway authenticates.
+//! - A new ledger refuses writes until a person has saved the backup key that the operator
+//!   generated, because its backups would be unreadable if that key were lost.
+//!
+//! In a cluster that starts closed, each node is restricted before it serves anybody. If
+//! authentication is added later, the nodes are restricted as soon as the Service selects the
+//! gateway. A cluster that ceases to be closed keeps its nodes restricted while it keeps its
+//! gateway.
+//!
+//! A cluster that is not closed never cuts clients off, except to hibernate or to have its chain
+//! replaced (see `steps`). Its nodes serve only the gateway once the Service selects it and all of
+//! its pods have its key. The Service selects the nodes again only once they serve everybody, and
+//! no route exposes the Service. In any cluster, external clients are admitted only while all
 //! gateway pods require tokens.
 //!
 //! So a gateway is added to a running cluster in this order, and removed in the reverse one:
@@ -17,6 +29,26 @@
 //! 1. The gateway gets its key, and its pods start.
 //! 2. The Service for clients selects the gateway instead of the nodes.
 //! 3. Each validator (a node that votes) is told to serve only that key.
+//!
+//! Some of the predicates describe the desired state, and some the actual one:
+//!
+//! | predicate | state | true if |
+//! |---|---|---|
+//! | `closes_nodes` | desired | the cluster is closed |
+//! | `holds_writes` | desired | it is closed for the second reason, the unsaved backup key |
+//! | `gateway_serves` | desired | the Service is to select the gateway |
+//! | `service_selects_gateway` | actual | the Service does select it |
+//! | `gateway_has` | actual | all gateway pods were started with the given key |
+//!
+//! Each key here is a fingerprint, and `None` means something else for each:
+//!
+//! | value | what it is | `None` |
+//! |---|---|---|
+//! | `view.gateway_key` | the key in the gateway's Secret | there is none yet |
+//! | `initial_key` | what a new node is restricted to | it starts open |
+//! | `admitted` | what a node reports that it is restricted to | it is open |
+//! | `desired_key` | what the nodes are to be restricted to in the end | no gateway is in use |
+//! | `key` | what a step restricts a node to now | the step opens it |
 
 use super::{membership::validators, step::Step};
 use crate::{
@@ -32,6 +64,7 @@ use cretoai_types::Hash;
 const NOBODY: Hash = Hash::ZERO;
 
 /// Returns each validator that responds, and the only key that it serves, if it is restricted.
+/// `epoch` names the current validators.
 fn admitted_keys<'a>(
     view: &'a ClusterView,
     epoch: &ProvenEpoch,
@@ -46,9 +79,9 @@ fn admitted_keys<'a>(
 
 /// Returns the only key that a node may serve from its start, if the cluster is closed.
 ///
-/// `closes_nodes` says that the cluster authenticates or has not saved its backup key, and
-/// `gateway_serves` that the Service is to select the gateway. While the gateway has no key yet,
-/// the node serves nobody.
+/// The node gets it just before the genesis, the document with which it starts its chain. While the
+/// gateway has no key yet, the node serves nobody. The result is `None` while a cluster that was
+/// closed later still sends its clients to the nodes, because no gateway pod is ready.
 pub(crate) fn initial_key(view: &ClusterView) -> Option<Hash> {
     // Without a gateway, the nodes themselves refuse all clients until the backup key is saved
     // (`holds_writes`).
@@ -67,9 +100,10 @@ fn is_routed(view: &ClusterView) -> bool {
 }
 
 /// Returns true if a disabled gateway has to keep running, because the nodes still refuse other
-/// clients, or a route still exposes the Service.
+/// clients, or a route still exposes the Service. A disabled gateway has no `spec.api` here.
 pub(super) fn is_still_needed(view: &ClusterView) -> bool {
     let is_selected = resources::service_selects_gateway(&view.cluster, &view.live);
+    // Unlike the cluster's being closed, this is actual state: some node is still restricted.
     let is_closed = |epoch: &ProvenEpoch| {
         admitted_keys(view, epoch).iter().any(|(_, admitted)| admitted.is_some())
     };
@@ -79,6 +113,8 @@ pub(super) fn is_still_needed(view: &ClusterView) -> bool {
 }
 
 /// Returns true if `step` changes or removes an object through which clients reach the gateway.
+///
+/// The planner drops such steps while `is_still_needed` holds, so the gateway stays in place.
 pub(super) fn affects_client_path(view: &ClusterView, step: &Step) -> bool {
     let key = match step {
         Step::Apply { desired, .. } => &desired.key,
@@ -89,6 +125,9 @@ pub(super) fn affects_client_path(view: &ClusterView, step: &Step) -> bool {
 }
 
 /// Returns true if `step` creates pods that require no token while the Service is still exposed.
+///
+/// The planner drops such a step, or external clients would get in without a token. A later plan
+/// has it again, once the route is gone and the Service's type is ClusterIP.
 pub(super) fn is_unguarded(view: &ClusterView, step: &Step) -> bool {
     let creates_pods =
         matches!(step, Step::Apply { desired, .. } if desired.key.kind == Kind::Deployment);
@@ -99,9 +138,16 @@ pub(super) fn is_unguarded(view: &ClusterView, step: &Step) -> bool {
 
 /// Plans to create the gateway's key, and to tell the nodes whom they serve.
 ///
-/// Unless the cluster authenticates, a node that served another key serves everybody during the
-/// gateway's rollout. So a gateway without a key, or one that gets another key, is never cut off. A
-/// node that already serves this key keeps it, whatever else changes in the pods.
+/// The first of these cases that applies decides:
+///
+/// 1. The gateway lacks a key: it is created, and the nodes are left as they are.
+/// 2. A restore is replacing the chain: every node refuses everybody, even the gateway.
+/// 3. The cluster is about to hibernate: every open node is restricted.
+/// 4. Otherwise the nodes follow the gateway (`follow_gateway`).
+///
+/// In the last case, unless the cluster is closed, a node that served another key serves everybody
+/// during the gateway's rollout. So a gateway without a key, or one that gets another key, is never
+/// cut off. A node that already serves this key keeps it, whatever else changes in the pods.
 pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let wants_gateway = view.cluster.spec.api.is_some();
     if wants_gateway && view.gateway_key.is_none() {
@@ -120,7 +166,7 @@ pub(super) fn steps(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     }
 
     // Before hibernation stops all pods, the cluster drains: it refuses clients until the bucket
-    // has all records. So every node that is still open closes.
+    // has all records. So every node that is still open is restricted.
     if view.cluster.drains() {
         let open =
             admitted_keys(view, epoch).into_iter().filter(|(_, admitted)| admitted.is_none());
@@ -136,13 +182,15 @@ fn follow_gateway(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
     let is_selected = view.cluster.spec.api.is_some()
         && resources::service_selects_gateway(&view.cluster, &view.live);
     let desired_key = if is_selected { view.gateway_key } else { None };
-    // A cluster that has to stay closed opens no node, even while the Service selects no gateway.
+    // A closed cluster opens no node, even while the Service selects no gateway.
     if desired_key.is_none() && view.cluster.closes_nodes() {
         return Vec::new();
     }
 
-    // Until all gateway pods have the key, `key` is `None`, which opens a node to everybody. A
-    // cluster that is closed from the start does not wait for the pods.
+    // `is_key_ready` says that the nodes may be restricted to `desired_key` now. Normally all
+    // gateway pods must have that key first, or the nodes would refuse the older pods. Until then
+    // `key` is `None`, which opens a node to everybody. A closed cluster, which is one with an
+    // `initial_key`, must not open a node, so it does not wait for the pods.
     let is_key_ready = initial_key(view).is_some()
         || desired_key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
     let key = if is_key_ready { desired_key } else { None };

@@ -145,7 +145,12 @@ pub enum Step {
         /// The size.
         size: String,
     },
-    /// Remove a pod, so that the StatefulSet recreates it. No other step disrupts a node.
+    /// Remove a pod, so that the StatefulSet recreates it.
+    ///
+    /// No other step evicts or deletes a pod. `Reconfigure` with `NewKey` does cost a node's vote,
+    /// until the node has restarted with that key. So both need the consent of the disruption
+    /// budget, the rule that enough validators keep voting. `Rejoin` needs none, because it goes
+    /// only to a node that is unready already.
     ReplacePod {
         /// The ordinal of the pod.
         ordinal: usize,
@@ -173,7 +178,7 @@ pub enum ReconfigurationKind {
     /// outside of Kubernetes joins, and the validators forward the reconfiguration to it for
     /// consent; or all validators consent to a higher protocol version.
     Change(Change),
-    /// The validator gets the next key of its node.
+    /// The validator gets the next key of its node, which loads that key only when it restarts.
     NewKey(NodeId, Contact),
     /// This key becomes the admin key. The current admin key signs the reconfiguration.
     NewAdmin(PublicKey),
@@ -224,20 +229,29 @@ pub enum Removal {
 
 impl Step {
     /// Returns true if this step changes what a replaced pod would be created from or protected by.
+    ///
+    /// While such a step fails, no node is restarted, because its new pod might not start, or might
+    /// lack its protection.
     #[must_use]
     pub const fn precedes_replacement(&self) -> bool {
         match self {
+            // The keys and the genesis identify the chain that a pod belongs to, and the pod
+            // template depends on the control key. The StatefulSet creates the pod, and the stamps
+            // decide which pods count as outdated.
             Self::CreateAdminKey
             | Self::CreateControlKey
             | Self::RecreateStatefulSet { .. }
             | Self::StampPod { .. }
             | Self::CreateGenesis(_) => true,
+            // The kinds are ServiceAccount, ConfigMap, PodDisruptionBudget and StatefulSet.
             Self::Apply { desired, .. } => desired.key.kind.precedes_replacement(),
             _ => false,
         }
     }
 
     /// Returns true if this step makes a node restart: now, or later to load its rotated key.
+    ///
+    /// These are the steps that wait for those of `precedes_replacement`.
     #[must_use]
     pub fn restarts_a_node(&self) -> bool {
         match self {
@@ -253,6 +267,13 @@ impl Step {
     ///
     /// A reconcile runs in rounds, each of which observes, plans and applies. Another round follows
     /// only if the plan has some other step, and never after a reconfiguration.
+    ///
+    /// - `ReplacePod` and `ExpandVolume` only start work that Kubernetes takes a while to finish,
+    ///   so an immediate round would find nothing new to do.
+    /// - `AdmitLearners` is in every plan until the learners have joined, so it would use up all
+    ///   rounds.
+    /// - `Reconfigure` changes who votes, and no node may be restarted after it in the same
+    ///   reconcile.
     #[must_use]
     pub const fn ends_reconcile(&self) -> bool {
         matches!(

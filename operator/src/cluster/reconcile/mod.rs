@@ -16,6 +16,12 @@
 //! The nodes are the StatefulSet's pods, and the validators are the nodes that vote. A validator
 //! participates while it votes on the newest records. A cluster hibernates if the spec has stopped
 //! all its pods. A plan consists of steps, and of an assessment, from which the status is derived.
+//!
+//! The operator keeps two things in memory for each cluster. `context.states` has the backoffs, the
+//! idle period and the newest status, and `context.checks` has the last results of the components'
+//! periodic checks. On either, `.of(uid, closure)` takes a lock, calls the closure with that
+//! cluster's entry, and returns the closure's result. It creates a missing entry, and each call
+//! keeps the entry from expiring.
 
 pub(crate) mod checks;
 pub(crate) mod components;
@@ -80,7 +86,8 @@ where
     let timer = context.metrics.seconds.start_timer();
     // The cached object only identifies the cluster: it may be stale, or even unreadable.
     let cluster_ref = ClusterRef::of(cached.meta());
-    // Keeps the results of the component checks from expiring while the cluster is idle.
+    // The access alone, with an empty closure, keeps the results of the component checks from
+    // expiring while the cluster is idle.
     context.checks.of(&cluster_ref.uid, |_| ());
 
     let attempt = async {
@@ -307,12 +314,15 @@ async fn reconcile_cluster(
     };
 
     if outcome.as_ref().is_ok_and(|round| has_just_saved_key(&round.cluster, &status)) {
-        // A new ledger refuses writes until its backup key is saved. The next reconcile resolves
-        // the spec with that key, and admits the writers.
+        // A new ledger refuses writes until its backup key is saved, and this reconcile has still
+        // planned for an unsaved key. The next one admits the writers, so it runs at once.
         done.action = Action::requeue(Duration::ZERO);
     }
 
     let assessment = outcome.as_ref().ok().map(|round| &round.plan.assessment);
+    // `previous` is the status that the API server stores, and `published` the last one whose
+    // changes got their Events. They differ after a failed status write, because Events go out
+    // before the write. Comparing with `previous` would then publish the same Events again.
     let published = context.states.of(&cluster_ref.uid, |state| state.last_published(&previous));
     let changes = status::transitions(&cluster_ref.uid, &published, &status, assessment);
     for notice in notices.into_iter().chain(changes) {
@@ -375,8 +385,12 @@ fn chain_status(
 
 /// Returns true if this reconcile has found that a person has saved the generated backup key.
 ///
-/// Such a key is pending, and not used, until it is saved. `cluster` was resolved while the key was
-/// pending, and the new `status` already enables encryption with it.
+/// Unless the user supplies a key to encrypt backups, the operator generates one into a Secret. The
+/// backups would be unreadable if that Secret were lost. So the key is pending, and not used, until
+/// a person has saved a copy outside of Kubernetes with `kubectl creto recovery-file`.
+///
+/// `cluster` dates from before the components ran, when the key was still pending. If the new
+/// `status` records encrypted backups, the components have found the key saved since then.
 fn has_just_saved_key(cluster: &Cluster, status: &CretoClusterStatus) -> bool {
     let backups = status.safeguards.as_ref().and_then(|safeguards| safeguards.backups);
     cluster.key_is_pending && backups == Some(BackupEncryption::Encrypted)
@@ -430,6 +444,7 @@ async fn report_invalid_spec(
     let status =
         status::for_invalid_spec(previous, generation, reason, message, context.clock.now());
 
+    // Unlike `previous`, this includes a report whose Event went out but whose status write failed.
     let published = context.states.of(&cluster_ref.uid, |state| state.last_published(previous));
     let is_reported = status::find(&published.conditions, condition::DEGRADED)
         .is_some_and(|old| old.reason == reason.as_str() && old.message == message);
@@ -527,7 +542,8 @@ async fn reconcile_chain(
         let applied = apply_steps(context, cluster_ref, &observation, &plan).await?;
 
         // Some steps, such as replacing a pod, call for no further round. A reconfiguration forbids
-        // one, whatever else the plan has.
+        // one, whatever else the plan has: `apply_steps` restarts no node after it, but knows only
+        // its own round, so a further round could restart one.
         let enables_more_steps = plan.steps.iter().any(|step| !step.ends_reconcile())
             && !plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_)));
         // A later round means that an earlier one had steps. `unavailable` lists optional objects,
@@ -644,6 +660,9 @@ const fn is_irreversible(step: &Step) -> bool {
         Step::CreateGenesis(_)
             | Step::SignGenesis(_)
             | Step::KeepGenesis(_)
+            // Where several owners (organizations) share the chain, these two hand this owner's
+            // signature to the others. It cannot be taken back, and whoever has enough signatures
+            // can submit the reconfiguration.
             | Step::RequestSignatures(_)
             | Step::SignReconfiguration(_)
             // With `goes`, the object will be deleted together with the CretoCluster.
@@ -686,7 +705,9 @@ async fn apply_steps(
 
     for step in &plan.steps {
         // No node is restarted while an object that its pod is created from or guarded by cannot be
-        // applied, or after a reconfiguration in the same reconcile. No other step is held back.
+        // applied. Nor is one restarted after a reconfiguration in the same reconcile: that changes
+        // who votes, and the plan judged by the old validators that the node can be spared. No
+        // other step is held back.
         if step.restarts_a_node() && (prerequisite_failed || has_reconfigured) {
             continue;
         }
@@ -748,7 +769,9 @@ async fn apply_steps(
         }
     }
 
-    // `retries` tells the status that no step has failed for long, so that a retry may succeed.
+    // `retries` is a flag for the status, not a count, and failed steps are retried either way.
+    // While it is true, the status shows the errors as a change in progress. It turns false once a
+    // step has been failing for a minute, and the change then counts as stalled.
     let (retries, operator_conflict) = context.states.of(&cluster_ref.uid, |state| {
         let now = Instant::now();
         let is_stuck =
