@@ -191,7 +191,7 @@ fn each_planted_breakage_is_caught_beside_replicas() {
 fn each_rare_breakage_is_caught_beside_the_replicas_of_its_seed() {
     for (guard, seed) in [
         (Guard::PreflightFindsSelectedGaps, 85_070_332),
-        (Guard::PreflightFindsSelectedGaps, 85_070_541),
+        (Guard::PreflightFindsSelectedGaps, 85_071_023),
         (Guard::InventoryReachesSelection, 87_090_458),
         (Guard::StandbyAllowsLagOfTrash, 83_050_357),
         (Guard::StandbyAllowsLagOfOlderRecords, 84_061_267),
