@@ -12,7 +12,7 @@ use cretoai_bucket::{
     commands::{
         copy::Copied,
         create::{ArchiveSource, Created, Subject},
-        prune::{Retention, Tracked, prune_tracked},
+        prune::{Retention, Tracked, prune_at},
         repair::{
             replicas::{BadCopy, Rewrite},
             replicate::replicate,
@@ -107,7 +107,8 @@ pub async fn verify<N: Nodes>(
     drop(manifest);
     if let Some((retention, tracked)) = prune {
         // The backup is verified, even if the bucket lets nobody remove the old ones.
-        result["pruned"] = json!(prune_tracked(repository, retention, Some(id), tracked).await);
+        let pruned = prune_at(repository, retention, Some(id), tracked, repository.now()).await;
+        result["pruned"] = json!(pruned);
     }
     result["bytesRead"] = json!(repository.dir().bytes_read());
     Ok(result)

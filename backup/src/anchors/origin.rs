@@ -75,7 +75,8 @@ impl Origin {
     /// Lists the origins of chains that are ordered oldest first. The highest number comes first,
     /// and within a number the newest chain. Number 1 is always listed, and its log may be empty.
     pub(super) async fn list(repository: &Repository, chains: &[Hash]) -> Result<Vec<Self>> {
-        let (store, mut origins) = (repository.dir().store_and_prefix().0, Vec::new());
+        let (store, _) = repository.dir().store_and_prefix();
+        let mut origins = Vec::new();
         for &chain in chains.iter().rev() {
             let first = Self { chain, number: 1 };
             let later = first.directory(repository)?.join("origins");

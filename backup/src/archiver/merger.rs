@@ -96,6 +96,14 @@ impl MergerState {
         self.failures >= MERGE_FAILURES
     }
 
+    /// Records the error of a merge, or its success. Returns the number of failures before it.
+    fn record_result(&mut self, error: Option<String>) -> u32 {
+        let earlier = self.failures;
+        self.failures = if error.is_some() { earlier.saturating_add(1) } else { 0 };
+        self.error = error;
+        earlier
+    }
+
     fn is_sweep_due(&self) -> bool {
         self.swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL)
     }
@@ -136,9 +144,7 @@ impl Merger {
             let is_futile = self.uploader.state().merges_without_base > MERGE_FAILURES;
             let error = error.or(is_futile.then(|| "merges leave no intact backup".into()));
 
-            let failures = self.state().failures;
-            self.state().error.clone_from(&error);
-            self.state().failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
+            let failures = self.state().record_result(error.clone());
             match error {
                 None => self.merged.notify_one(),
                 Some(error) => {

@@ -239,7 +239,7 @@ async fn write<W: Write>(
 
     add(ID, id.as_bytes())?;
     add(MANIFEST, &manifest.encode())?;
-    for object in manifest.named_objects() {
+    for object in manifest.objects() {
         let content = repository.blobs().get(object).await?;
         add(&Directory::Objects.key(object.hash), &content)?;
     }
@@ -342,7 +342,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
     let key = repository.keys().current_id();
     if key.is_none() {
         // Encrypted records never go out unencrypted.
-        for object in manifest.named_objects() {
+        for object in manifest.objects() {
             repository.keys().key_of(object)?;
         }
     }
@@ -354,7 +354,7 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
         segment.object.key = key;
     }
 
-    let mut missing_objects: Vec<Object> = manifest.named_objects().copied().collect();
+    let mut missing_objects: Vec<Object> = manifest.objects().copied().collect();
     let mut orders = Vec::new();
     while let Some((name, content)) = next(path, &mut entries)? {
         if let Some(order) = decode_order(&name, &content) {

@@ -104,7 +104,7 @@ pub struct Request<'a> {
     pub expiry: ExpirySettings,
 }
 
-/// The result of [`prune_with_outcome`].
+/// The result of [`run`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outcome {
@@ -138,28 +138,20 @@ impl Pruned {
 
 type Plan<'a> = rules::Plan<'a, Option<KeyId>>;
 
-/// Runs [`prune_tracked`] for a caller that holds no backups.
+/// Runs [`prune_at`] now, for a caller that holds no backups.
 pub async fn prune(
     repository: &Repository,
     retention: Retention,
     verified: Option<&str>,
     listed: &[String],
 ) -> Pruned {
-    prune_tracked(repository, retention, verified, Tracked { listed, held: &[] }).await
-}
-
-/// Removes backups that `retention` does not keep, but not the one that was `verified` just now.
-/// The next call removes the rest. A failure is part of the result, because earlier removals stand.
-pub async fn prune_tracked(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
-) -> Pruned {
+    let tracked = Tracked { listed, held: &[] };
     prune_at(repository, retention, verified, tracked, repository.now()).await
 }
 
-/// Runs [`prune_tracked`] with the ages that backups and objects have at `now`.
+/// Removes backups that `retention` does not keep at `now`, but not the one that was `verified` just
+/// now. The next call removes the rest. A failure is part of the result, because earlier removals
+/// stand.
 pub async fn prune_at(
     repository: &Repository,
     retention: Retention,
@@ -167,23 +159,12 @@ pub async fn prune_at(
     tracked: Tracked<'_>,
     now: Timestamp,
 ) -> Pruned {
-    prune_with_outcome(repository, retention, verified, tracked, now).await.pruned
-}
-
-/// Runs [`prune_at`], and also reports what was kept, for a caller whose status depends on that.
-pub async fn prune_with_outcome(
-    repository: &Repository,
-    retention: Retention,
-    verified: Option<&str>,
-    tracked: Tracked<'_>,
-    now: Timestamp,
-) -> Outcome {
     let expiry = ExpirySettings::default();
-    run(repository, Request { retention, verified, tracked, expiry }, now).await
+    run(repository, Request { retention, verified, tracked, expiry }, now).await.pruned
 }
 
 /// Empties the trash of its old entries, and removes outdated backups, merged increments and unused
-/// objects. Unlike [`prune_with_outcome`], it also deletes the expired records that the request
+/// objects. Unlike [`prune_at`], it also deletes the expired records that the request
 /// gives up.
 pub async fn run(repository: &Repository, mut request: Request<'_>, now: Timestamp) -> Outcome {
     request.expiry.has_hold |= !request.tracked.held.is_empty();

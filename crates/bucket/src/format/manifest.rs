@@ -124,7 +124,7 @@ impl Manifest {
             return Err("its segments overlap its pages".to_owned());
         }
 
-        if let Some(object) = manifest.named_objects().find(|object| object.bytes > MAX_OBJECT) {
+        if let Some(object) = manifest.objects().find(|object| object.bytes > MAX_OBJECT) {
             return Err(format!("it names an object of {} bytes; none is so large", object.bytes));
         }
         Ok(manifest)
@@ -153,8 +153,8 @@ impl Manifest {
         if protocols.max() >= Some(PROTOCOL_3) { VERSION_3 } else { VERSION }
     }
 
-    /// Yields the certificates, the snapshot and the objects of its segments.
-    pub(crate) fn named_objects(&self) -> impl Iterator<Item = &Object> {
+    /// Yields the certificates, the snapshot and the objects of its segments, but not its pages.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
         let records = self.segments.iter().map(|segment| &segment.object);
         std::iter::once(&self.lineage).chain(&self.snapshot).chain(records)
     }

@@ -381,10 +381,4 @@ impl Manifest {
     pub fn first(&self) -> u64 {
         self.start.map_or(1, |start| start.sequence.saturating_add(1))
     }
-
-    /// Returns the objects that it names, apart from its pages.
-    pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        let segments = self.segments.iter().map(|segment| &segment.object);
-        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
-    }
 }
