@@ -161,9 +161,12 @@ impl Uploader {
             return Ok(true);
         }
 
-        // Another task may mark an object while this round goes on, after its new permit was made.
         let is_open = Box::pin(self.try_upload()).await?;
-        self.renew_permit().await?;
+
+        // Another task may have marked an object during that upload, after the new permit was made.
+        if cretoai_bucket::guard!(ReopeningChecksMarks) {
+            self.renew_permit().await?;
+        }
         Ok(is_open)
     }
 

@@ -31,7 +31,10 @@ use cretoai_erasure::Verb;
 use cretoai_trash::Consent;
 use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectStoreExt, path::Path};
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering},
+};
 
 /// A verified backup of four objects with one record each, and the path of the second.
 async fn backed_up() -> (Arc<FaultyStore>, Chain, String, Path) {
@@ -61,6 +64,67 @@ impl LiveSource for Watched {
         *self.1.lock().unwrap() = request.watermark.as_ref().map(|watermark| watermark.sequence);
         Ok(Some(PruningStatus::default()))
     }
+}
+
+/// A node during whose second response another program writes `mark`.
+struct Marking {
+    node: Watched,
+    store: Arc<FaultyStore>,
+    mark: Path,
+    requests: AtomicUsize,
+}
+
+#[async_trait]
+impl LiveSource for Marking {
+    async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        self.node.live_lineage().await
+    }
+
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        if self.requests.fetch_add(1, Ordering::Relaxed) == 1 {
+            self.store.intact.put(&self.mark, "2025-01-01T00:00:00Z".into()).await.unwrap();
+        }
+        self.node.increment(after, epoch).await
+    }
+
+    async fn set_watermark(
+        &self,
+        request: &SetWatermark,
+    ) -> Result<Option<PruningStatus>, ControlError> {
+        self.node.set_watermark(request).await
+    }
+}
+
+#[tokio::test]
+async fn mark_that_follows_the_reopening_of_a_backup_withholds_the_watermark() {
+    let (store, chain, id, path) = backed_up().await;
+    let (nodes, watermark) = (Cluster::of(&chain), Arc::default());
+    nodes.set(0, Watched(chain.clone(), Arc::clone(&watermark)));
+    let repository = store.process(&chain);
+    let archiver = nodes.archiver(&repository);
+    archiver.round().await.unwrap();
+    assert_eq!(*watermark.lock().unwrap(), Some(4));
+
+    // The archiver's process misses an object once, so its next round reopens the intact backup.
+    let object = repository.backups().manifest(&id).await.unwrap().segments[1].object;
+    let stored = store.intact.get(&path).await.unwrap().bytes().await.unwrap();
+    store.intact.delete(&path).await.unwrap();
+    repository.blobs().get(&object).await.unwrap_err();
+    store.intact.put(&path, stored.into()).await.unwrap();
+
+    // That round asks each node for its checkpoint before the reopening, and again after it.
+    let mark = format!("{0}/unreadable/failing-{0}.objects.{1}", chain.id, object.name());
+    let marking = Marking {
+        node: Watched(chain.clone(), Arc::clone(&watermark)),
+        store: Arc::clone(&store),
+        mark: Path::parse(mark).unwrap(),
+        requests: AtomicUsize::new(0),
+    };
+    nodes.set(0, marking);
+    archiver.round().await.unwrap();
+
+    assert_eq!(repository.marks().failing_objects().await.unwrap(), [path.to_string()]);
+    assert_eq!(*watermark.lock().unwrap(), None);
 }
 
 #[tokio::test]

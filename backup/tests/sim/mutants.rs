@@ -108,6 +108,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::EpochEndIsStoredTwice, &[], 81_050_361),
     (Guard::CopyEncrypts, &[EncryptingMove, EncryptingMove, Brief], 5),
     (Guard::VerifyIsBoundToDestination, &[Move, Move, Damage, BadSector, ArchiverOnly], 106),
+    (Guard::ReopeningChecksMarks, &[], 126_000_136),
 ];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.

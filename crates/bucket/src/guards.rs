@@ -206,6 +206,8 @@ pub enum Guard {
     CopyEncrypts,
     /// A verification does not rely on one that was made at another destination.
     VerifyIsBoundToDestination,
+    /// The archiver lists the marks once more after it has reopened its backup.
+    ReopeningChecksMarks,
 }
 
 thread_local! {
