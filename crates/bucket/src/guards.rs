@@ -208,6 +208,8 @@ pub enum Guard {
     VerifyIsBoundToDestination,
     /// The archiver lists the marks once more after it has reopened its backup.
     ReopeningChecksMarks,
+    /// The collector counts a cutoff although the newest backup starts after an accepted loss.
+    CutoffCountsBeforeLoss,
 }
 
 thread_local! {

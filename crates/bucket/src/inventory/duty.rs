@@ -9,6 +9,7 @@ use crate::{
     BackupError,
     format::{
         Directory,
+        document::parse_document_name,
         manifest::{owner, owner_tag},
         view::ManifestView,
     },
@@ -19,7 +20,11 @@ use cretoai_archive_rules::ranges::covers;
 use cretoai_control::archiver::{Cutoff, Loss};
 use cretoai_types::Hash;
 use cretoai_verify::anchor::RecordHeader;
-use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    ops::{Range, RangeInclusive},
+    sync::Arc,
+};
 
 /// The marker `returned-ACCEPTED-FIRST-LAST` says that the records FIRST to LAST are intact again.
 /// The loss that was accepted at the time ACCEPTED then no longer covers them.
@@ -241,6 +246,23 @@ pub async fn accept_loss_with(
         "records {first} to {last} are not a hole; name one, or several that adjoin. The \
          inventory has: {listed}"
     )))
+}
+
+/// Returns whether the chain's own directory has an accepted loss that starts at one of `records`.
+///
+/// This takes one listing instead of a whole inventory. It reads no document, so a loss counts even
+/// if its records have returned since.
+pub(crate) async fn has_accepted_loss(
+    repository: &Repository,
+    records: Range<u64>,
+) -> Result<bool, BackupError> {
+    if records.is_empty() {
+        return Ok(false);
+    }
+
+    let losses = repository.documents().list(Directory::Losses).await?;
+    let mut starts = losses.iter().filter_map(|(name, _)| parse_document_name(name));
+    Ok(starts.any(|(first, _)| records.contains(&first)))
 }
 
 impl Inventory {

@@ -25,6 +25,7 @@ mod walk;
 
 pub use crate::replay::span::{Cause, Span, eras_from};
 pub use check::{Checked, NeededKey};
+pub(crate) use duty::has_accepted_loss;
 pub use duty::{accept_loss, accept_loss_with};
 pub use erasures::forget_order;
 pub(crate) use erasures::{attach_orders, backup_orders, timeline_orders};

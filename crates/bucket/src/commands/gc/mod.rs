@@ -13,10 +13,10 @@ use crate::{
     format::{
         COPY, Directory,
         content::Content,
-        document::parse_document_name,
         manifest::{Object, owner},
         view::ManifestView,
     },
+    inventory::has_accepted_loss,
     listing::{CheckedListing, Listed, Paging},
     repository::Repository,
     stores::Stored,
@@ -33,7 +33,7 @@ use object_store::path::Path;
 use references::References;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::{Range, RangeInclusive},
+    ops::RangeInclusive,
 };
 
 /// Starts the warning about an object that may be the last copy of its records.
@@ -401,29 +401,17 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
     for (cluster, id) in newest {
         let Some(cutoff) = repository.cutoffs().newest(cluster).await? else { return Ok(0) };
         let mut manifest = repository.backups().view(id).await?;
+
         // A backup that starts after an accepted loss no longer has the cutoff's chain hash.
         let between = cutoff.sequence.saturating_add(1)..manifest.first();
-        if has_accepted_loss(repository, between).await? {
+        let starts_after_loss = has_accepted_loss(repository, between).await?;
+        if crate::guard!(CutoffCountsBeforeLoss, starts_after_loss) {
             sequences.push(cutoff.sequence);
         } else {
             sequences.push(repository.cutoffs().expired_up_to(Some(&cutoff), &mut manifest).await?);
         }
     }
     Ok(sequences.into_iter().min().unwrap_or(0))
-}
-
-/// Whether a person has accepted a loss that starts at one of these records.
-async fn has_accepted_loss(
-    repository: &Repository,
-    records: Range<u64>,
-) -> Result<bool, BackupError> {
-    if records.is_empty() {
-        return Ok(false);
-    }
-
-    let losses = repository.documents().list(Directory::Losses).await?;
-    let mut starts = losses.iter().filter_map(|(name, _)| parse_document_name(name));
-    Ok(starts.any(|(first, _)| records.contains(&first)))
 }
 
 /// Returns the warning about an orphan with the records `first` to `last`, and what to run.
@@ -450,4 +438,69 @@ fn records_in(bytes: &Bytes) -> Option<(u64, u64)> {
 /// verified.
 fn is_certificate(content: &[u8]) -> bool {
     decode::<Lineage>(content).is_ok() || decode::<Snapshot>(content).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::format::manifest::{Manifest, Position, Segment, VERSION_2};
+    use cretoai_control::archiver::{Cutoff, Loss};
+    use cretoai_types::Hash;
+    use object_store::memory::InMemory;
+    use std::sync::Arc;
+
+    /// Publishes a backup of the records 21 to 30.
+    async fn late_backup(repository: &Repository) -> Listed {
+        let object = Object { hash: Hash::ZERO, bytes: 1, stored: 1, key: None };
+        let segment =
+            Segment { object, last: 30, chain_hash: Hash::ZERO, payloads: 30, blocks: false };
+        let manifest = Manifest {
+            version: VERSION_2,
+            chain_id: Hash::ZERO,
+            cluster: "prod".into(),
+            node: String::new(),
+            made_at: Timestamp::UNIX_EPOCH,
+            sequence: 30,
+            chain_hash: Hash::ZERO,
+            lineage: object,
+            snapshot: None,
+            erasures: Vec::new(),
+            pages: Vec::new(),
+            start: Some(Position { sequence: 20, chain_hash: Hash::ZERO, payloads: 20 }),
+            segments: vec![segment],
+        };
+
+        let id = repository.manifests().publish(&manifest).await.unwrap();
+        Listed { id, manifest: Ok(manifest.summary()), verified: true }
+    }
+
+    async fn accept(repository: &Repository, first: u64, last: u64) {
+        let loss = Loss { chain_id: Hash::ZERO.to_string(), first, last, accepted_ms: 0 };
+        repository.documents().write(Directory::Losses, first, &loss).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn cutoff_before_a_backup_counts_only_if_an_accepted_loss_lies_between_them() {
+        let repository = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
+        let backup = late_backup(&repository).await;
+        let stored = Cutoff {
+            chain_id: Hash::ZERO.to_string(),
+            cluster: "prod".into(),
+            sequence: 10,
+            chain_hash: Hash::ZERO.to_string(),
+            before_ms: 1,
+            max_age_seconds: 1,
+        };
+        repository.cutoffs().store(&stored, Vec::new()).await.unwrap();
+        assert_eq!(cutoff(&repository, &[&backup]).await.unwrap(), 0);
+
+        accept(&repository, 5, 10).await;
+        accept(&repository, 21, 22).await;
+        assert_eq!(cutoff(&repository, &[&backup]).await.unwrap(), 0);
+
+        accept(&repository, 11, 20).await;
+        assert_eq!(cutoff(&repository, &[&backup]).await.unwrap(), 10);
+    }
 }
