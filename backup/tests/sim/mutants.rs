@@ -110,11 +110,12 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::VerifyIsBoundToDestination, &[Move, Move, Damage, BadSector, ArchiverOnly], 106),
     (Guard::ReopeningChecksMarks, &[], 126_000_136),
     (Guard::CutoffCountsBeforeLoss, &[], 127_000_444),
+    (Guard::PruneReordersPostdated, &[], 127_000_084),
 ];
 
 /// The guards whose conditions need several faults in a row, so that CI's few seeds may miss them.
 /// The seed that [`MUTANTS`] lists for each one reaches it.
-pub const RARE: &[Guard] = &[Guard::CutoffCountsBeforeLoss];
+pub const RARE: &[Guard] = &[Guard::CutoffCountsBeforeLoss, Guard::PruneReordersPostdated];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {

@@ -16,6 +16,7 @@
 //! | [`expiry`] | Up to which record does the archive expire, and in which steps? |
 //! | [`map`] | Which object supplies a record, and where are the holes? |
 //! | [`orphans`] | Does an object that no manifest names move to the trash? |
+//! | [`postdated`] | How old is a backup from a clock that was ahead? |
 //! | [`preflight`] | May a restore leave these chains and records out? |
 //! | [`prune`] | Which backups, increments and objects may go? |
 //! | [`ranges`] | Do some ranges of records cover another one? |
@@ -41,6 +42,7 @@ pub mod descent;
 pub mod expiry;
 pub mod map;
 pub mod orphans;
+pub mod postdated;
 pub mod preflight;
 pub mod prune;
 pub mod ranges;

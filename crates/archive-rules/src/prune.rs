@@ -29,6 +29,10 @@ pub struct Summary<'a, K> {
     pub key: K,
     /// Whether it is older than the age up to which backups are kept.
     pub is_too_old: bool,
+    /// Whether an archiver has written it.
+    pub is_merged: bool,
+    /// Whether its date is in the future.
+    pub is_postdated: bool,
 }
 
 /// A backup in the bucket.
@@ -160,7 +164,14 @@ mod tests {
     use alloc::vec;
 
     fn backup(id: &'static str, cluster: &'static str, records: Records) -> Backup<'static, u8> {
-        let summary = Some(Summary { cluster, records, key: 0, is_too_old: false });
+        let summary = Some(Summary {
+            cluster,
+            records,
+            key: 0,
+            is_too_old: false,
+            is_merged: false,
+            is_postdated: false,
+        });
         Backup { id, is_verified: true, is_held: false, summary }
     }
 

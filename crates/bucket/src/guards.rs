@@ -210,6 +210,8 @@ pub enum Guard {
     ReopeningChecksMarks,
     /// The collector counts a cutoff although the newest backup starts after an accepted loss.
     CutoffCountsBeforeLoss,
+    /// Prune does not take a backup from a clock that was ahead for the newest one.
+    PruneReordersPostdated,
 }
 
 thread_local! {

@@ -32,7 +32,7 @@ use crate::{
     repository::Repository,
 };
 use cretoai_archive_rules::{
-    prune as rules,
+    postdated, prune as rules,
     prune::{Comparison, Verdict},
     retention,
 };
@@ -43,8 +43,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An unfinished backup keeps its objects for this long after it last wrote its resume marker.
 const MAX_RESUME_AGE: SignedDuration = SignedDuration::from_hours(24 * 6);
-/// The time by which a backup's date may be ahead of this program's clock.
-const MAX_SKEW: SignedDuration = SignedDuration::from_hours(24);
 /// The time for which an increment outlives its merge, so that a replica rarely receives its delete
 /// before the merged object.
 const MERGED_SECONDS: i64 = 3600;
@@ -219,18 +217,14 @@ fn plan<'a>(
     is_urgent: bool,
     now: Timestamp,
 ) -> Plan<'a> {
-    // A merged backup from a clock that was ahead would stay the newest one until its date, and keep
-    // records that have expired. It counts as the oldest once the archiver has verified its
-    // successor. Scheduled backups keep their order, because this program's clock may be the wrong
-    // one, and people count on their newest states.
-    let is_postdated = |backup: &&Listed| {
-        let Ok(summary) = &backup.manifest else { return false };
-        let is_ahead = summary.made_at.duration_since(now) > MAX_SKEW;
-        is_ahead && backup.verified && is_merged(&summary.cluster) && verified.is_some()
+    let is_postdated = |made_at: Timestamp| {
+        let made_at = made_at.as_millisecond();
+        crate::guard!(
+            PruneReordersPostdated,
+            postdated::is_postdated(made_at, now.as_millisecond())
+        )
     };
-    let (postdated, others): (Vec<_>, Vec<_>) = backups.iter().partition(is_postdated);
-
-    let facts = postdated.into_iter().chain(others).map(|backup| rules::Backup {
+    let facts = backups.iter().map(|backup| rules::Backup {
         id: &backup.id,
         is_verified: backup.verified,
         is_held: crate::guard!(PruneKeepsHeld, held.contains(&backup.id)),
@@ -241,9 +235,14 @@ fn plan<'a>(
             is_too_old: retention
                 .max_age
                 .is_some_and(|age| now.duration_since(summary.made_at) > age),
+            is_merged: is_merged(&summary.cluster),
+            is_postdated: is_postdated(summary.made_at),
         }),
     });
-    Plan::new(facts.collect(), retention.count, verified)
+
+    let mut facts = Vec::from_iter(facts);
+    postdated::reorder(&mut facts, verified.is_some());
+    Plan::new(facts, retention.count, verified)
 }
 
 /// Empties the trash, and adds the result or the error to `outcome`.
@@ -550,7 +549,7 @@ mod tests {
 
     use super::*;
     use crate::commands::{delete::delete_backup, verify::mark_verified};
-    use crate::format::manifest::{Manifest, Object, Segment, Summary, VERSION};
+    use crate::format::manifest::{MERGED, Manifest, Object, Segment, Summary, VERSION};
     use cretoai_types::Hash;
     use object_store::memory::InMemory;
     use std::sync::Arc;
@@ -611,6 +610,21 @@ mod tests {
     fn slow_clock_keeps_the_newest_scheduled_backups() {
         let backups = Vec::from_iter((9..=14).map(|day| backup(day, true)));
         assert_eq!(gone(&backups, Some(3), None), ["009", "010", "011"]);
+    }
+
+    #[test]
+    fn merge_from_a_clock_that_was_ahead_goes_once_its_successor_is_verified() {
+        let mut backups = [backup(10, true), backup(400, true)];
+        for (backup, sequence) in backups.iter_mut().zip([90, 70]) {
+            let summary = backup.manifest.as_mut().unwrap();
+            summary.cluster = format!("prod{MERGED}");
+            summary.sequence = sequence;
+        }
+
+        let retention = Retention { count: Some(1), max_age: None };
+        let now = Timestamp::from_second(10 * 86_400).unwrap();
+        assert_eq!(outdated(&backups, retention, Some("010"), now), ["400"]);
+        assert_eq!(outdated(&backups, retention, None, now), [""; 0]);
     }
 
     #[test]
