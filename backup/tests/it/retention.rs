@@ -1,9 +1,17 @@
-//! What `prune` counts and removes, through the command line.
+//! What `prune` counts and removes.
 
-use crate::{bucket, chain::Chain, ids, mock::Mock, run};
+use crate::{KEEP_ONE, bucket, chain::Chain, ids, in_memory, mock::Mock, run};
 use cretoai_bucket::{
-    backend::bucket::Bucket, commands::trash::lose_object, repository::Repository,
+    backend::bucket::Bucket,
+    commands::{
+        create::{Subject, create},
+        prune::prune,
+        trash::lose_object,
+        verify::verify,
+    },
+    repository::Repository,
 };
+use jiff::{SignedDuration, Timestamp};
 
 pub async fn command(mock: &Mock, chain: &Chain, arguments: &[&str]) -> Result<String, String> {
     let (bucket, chain) = (bucket("chains", &mock.url), chain.id.to_string());
@@ -39,6 +47,26 @@ async fn prune_counts_each_cluster_and_keeps_unreadable_manifests() {
     assert_eq!(ids(&repository).await, [newer_format, &made[1], &made[3]]);
     command(&mock, &chain, &["delete", newer_format]).await.unwrap();
     assert_eq!(ids(&repository).await.len(), 2);
+}
+
+#[tokio::test]
+async fn backup_from_a_clock_that_was_ahead_is_pruned_once_a_later_one_has_its_records() {
+    let mut chain = Chain::new();
+    let repository = in_memory(&chain);
+    chain.grow(1, 0);
+    let subject = Subject {
+        chain_id: chain.id,
+        cluster: "prod".into(),
+        node: "a".into(),
+        opened_at: Timestamp::now() + SignedDuration::from_hours(400 * 24),
+    };
+    let postdated = create(&chain, &repository, subject).await.unwrap().id;
+    verify(&repository, &postdated, None).await.unwrap();
+
+    let later = chain.grow(1, 0).verified_backup(&repository, "prod").await;
+    let pruned = prune(&repository, KEEP_ONE, Some(&later), &[]).await;
+    assert_eq!((pruned.backups, pruned.failure), (vec![postdated], None));
+    assert_eq!(ids(&repository).await, [later]);
 }
 
 #[tokio::test]

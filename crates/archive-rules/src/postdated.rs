@@ -7,10 +7,15 @@
 //! 1. A backup is postdated if its date is more than a day ahead of this program's clock.
 //! 2. An unverified backup keeps its place, because its verification may be under way.
 //! 3. A postdated merged backup counts as the oldest, in a run that follows a verification.
-//! 4. A scheduled backup keeps its place. This program's clock may be the wrong one, and people
-//!    count on their newest states.
+//! 4. People count on their newest scheduled backups, and this program's clock may be the wrong
+//!    one. Such a backup therefore moves only as far as the ledger shows, which only grows: before
+//!    its *successor*, the first verified backup of its cluster that has more records and is not
+//!    postdated.
+//! 5. It is too old once its successor is.
 //!
-//! For example, Monday's merge is dated next year. Once Tuesday's is verified, Monday's is outdated.
+//! For example, Monday's scheduled backup ends at record 90, and Wednesday's at 260. Tuesday's ends
+//! at 200, and is dated next year. It counts between the two, so a count of 2 keeps it until
+//! Thursday.
 
 use crate::prune::{Backup, Summary};
 
@@ -29,6 +34,29 @@ pub fn reorder<K>(backups: &mut [Backup<'_, K>], follows_verification: bool) {
         // The sort is stable, so all other backups keep their order.
         backups.sort_by_key(|backup| !postdated(backup).is_some_and(|summary| summary.is_merged));
     }
+
+    for index in 0..backups.len() {
+        let scheduled = postdated(&backups[index]).filter(|summary| !summary.is_merged);
+        let Some(own) = scheduled else { continue };
+        let Some((place, is_too_old)) = find_successor(&backups[..index], own) else { continue };
+
+        if let Some(summary) = &mut backups[index].summary {
+            summary.is_too_old |= is_too_old;
+        }
+        backups[place..=index].rotate_right(1);
+    }
+}
+
+/// Returns the index of the successor of `own` among `backups`, and whether that is too old.
+fn find_successor<K>(backups: &[Backup<'_, K>], own: &Summary<'_, K>) -> Option<(usize, bool)> {
+    backups.iter().enumerate().find_map(|(index, backup)| {
+        let other = backup.summary.as_ref()?;
+        let is_successor = backup.is_verified
+            && !other.is_postdated
+            && other.cluster == own.cluster
+            && other.records.end() > own.records.end();
+        is_successor.then_some((index, other.is_too_old))
+    })
 }
 
 /// Returns the summary of a backup that is verified and postdated.
@@ -39,6 +67,7 @@ fn postdated<'a, 'b, K>(backup: &'b Backup<'a, K>) -> Option<&'b Summary<'a, K>>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::prune::Plan;
     use alloc::{string::String, vec, vec::Vec};
 
     type Fixture = Backup<'static, ()>;
@@ -99,6 +128,50 @@ mod tests {
             Backup { summary: None, ..ahead("d", 3) },
         ];
         assert_eq!(order(backups, true), "abcd");
+    }
+
+    #[test]
+    fn postdated_scheduled_backups_count_before_the_first_one_with_more_records() {
+        let backups =
+            vec![backup("a", 1), backup("b", 4), backup("c", 5), ahead("d", 2), ahead("e", 3)];
+        assert_eq!(order(backups.clone(), true), "adebc");
+        assert_eq!(order(backups, false), "adebc");
+    }
+
+    #[test]
+    fn successor_is_verified_not_postdated_and_of_the_same_cluster() {
+        let backups = vec![
+            Backup { is_verified: false, ..backup("a", 9) },
+            with(backup("b", 9), |summary| summary.cluster = "y"),
+            ahead("c", 9),
+            ahead("d", 1),
+        ];
+        assert_eq!(order(backups, true), "abcd");
+    }
+
+    #[test]
+    fn postdated_backup_is_too_old_once_its_successor_is() {
+        let old = with(backup("a", 2), |summary| summary.is_too_old = true);
+        let mut backups = vec![old, backup("b", 4), ahead("c", 1), ahead("d", 3)];
+        reorder(&mut backups, true);
+        assert_eq!(Plan::new(backups, None, Some("b")).clusters[0].outdated, ["c", "a"]);
+    }
+
+    #[test]
+    fn count_keeps_the_newest_states_whichever_clock_is_wrong() {
+        // Each bit says whether one of five consecutive backups has a date in the future.
+        for bits in 0..32_u64 {
+            let made = ["a", "b", "c", "d", "e"].into_iter().zip(0_u64..).map(|(id, number)| {
+                let is_ahead = (bits >> number) & 1 == 1;
+                with(backup(id, number + 1), |summary| summary.is_postdated = is_ahead)
+            });
+            let mut backups = Vec::from_iter(made);
+            backups.sort_by_key(|backup| postdated(backup).is_some());
+
+            reorder(&mut backups, false);
+            let plan = Plan::new(backups, Some(2), None);
+            assert_eq!(plan.clusters[0].outdated, ["a", "b", "c"], "{bits:05b}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
 //! once no backup names it and its records are elsewhere, and an increment once a verified backup
 //! has its records. Containment is decided by chain hashes, and is not required of expired records.
+//! [`cretoai_archive_rules::postdated`] says where a backup with a date in the future counts.
 //!
 //! What is removed moves to the trash, which each run first empties of its old entries.
 //! [`cretoai_archive_rules::prune`] makes the plan, and this module sends the requests for it.
@@ -625,6 +626,19 @@ mod tests {
         let now = Timestamp::from_second(10 * 86_400).unwrap();
         assert_eq!(outdated(&backups, retention, Some("010"), now), ["400"]);
         assert_eq!(outdated(&backups, retention, None, now), [""; 0]);
+    }
+
+    #[test]
+    fn scheduled_backup_from_a_clock_that_was_ahead_goes_in_its_turn() {
+        let mut backups = [8, 9, 10, 400].map(|day| backup(day, true));
+        for (backup, sequence) in backups.iter_mut().zip([10, 30, 40, 20]) {
+            backup.manifest.as_mut().unwrap().sequence = sequence;
+        }
+
+        assert_eq!(gone(&backups, Some(3), None), ["008"]);
+        assert_eq!(gone(&backups, Some(2), None), ["008", "400"]);
+        assert_eq!(gone(&backups, None, Some(1)), ["008"]);
+        assert_eq!(gone(&backups, None, Some(0)), ["008", "009", "400"]);
     }
 
     #[test]
