@@ -2,7 +2,8 @@
 
 use crate::{LARGEST_FILE, read, settings::Settings};
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_client::{Client, Credentials, Identity, Options, Proxies, decode_text};
+use cretoai_client::{Client, Credentials, Identity, Options, Proxies};
+use cretoai_types::decode_text;
 use std::{
     ffi::{OsStr, OsString},
     path::{Path, PathBuf},
@@ -121,7 +122,7 @@ impl TokenFile {
 
 fn read_token(path: &Path) -> Result<String> {
     let bytes = read(path, LARGEST_TOKEN)?;
-    match decode_text(&bytes).as_deref().map(str::trim) {
+    match decode_text(&bytes).ok().as_deref().map(str::trim) {
         Some("") => bail!("the token file {} is empty", path.display()),
         Some(token) if token.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
             Ok(token.to_owned())

@@ -4,7 +4,7 @@
 //! own server alone.
 
 use anyhow::{Context, Result, ensure};
-use cretoai_client::decode_text;
+use cretoai_types::decode_text;
 use serde::Deserialize;
 use std::{fs, io::ErrorKind, path::Path};
 
@@ -29,7 +29,7 @@ impl Settings {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
             bytes => bytes.with_context(reading)?,
         };
-        let text = decode_text(&bytes).context("save it as UTF-8").with_context(reading)?;
+        let text = decode_text(&bytes).with_context(reading)?;
         let settings: Self =
             toml::from_str(&text).map_err(|error| located(&text, &error)).with_context(reading)?;
         let mode = cretoai_control::files::mode(&fs::metadata(file).with_context(reading)?);

@@ -17,7 +17,6 @@ mod quorum;
 mod rate_limit;
 mod run;
 mod senders;
-mod text;
 mod tls;
 mod upstream_runtime;
 

@@ -1,8 +1,9 @@
 //! TLS of port 8080, with a certificate that may be renewed while the gateway runs, for example by
 //! cert-manager.
 
-use crate::{auth::tokens::Tokens, kept::Kept, text};
+use crate::{auth::tokens::Tokens, kept::Kept};
 use anyhow::{Context, Result, ensure};
+use cretoai_types::decode_text_lossy;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,
@@ -28,14 +29,13 @@ use x509_cert::{
 /// Reads the certificate with its chain, and its key, both PEM.
 pub(crate) fn parse(files: &[Vec<u8>]) -> Result<CertifiedKey> {
     let [certificate, key] = files else { anyhow::bail!("a certificate and a key are needed") };
-    // Text around the PEM sections may be in any encoding, so undecodable files are parsed as is.
-    let utf8 = |file: &Vec<u8>| text::decode(file).map_or_else(|_| file.clone(), Vec::from);
-    let (certificate, key) = (&utf8(certificate), &utf8(key));
+    // Text around the PEM sections may be in any encoding.
+    let (certificate, key) = (decode_text_lossy(certificate), decode_text_lossy(key));
     let chain: Result<Vec<CertificateDer<'static>>, _> =
-        CertificateDer::pem_slice_iter(certificate).collect();
+        CertificateDer::pem_slice_iter(certificate.as_bytes()).collect();
     let chain = chain.context("the certificate is not PEM")?;
     ensure!(!chain.is_empty(), "there is no PEM certificate");
-    let key = PrivateKeyDer::from_pem_slice(key).context("the key is not PEM")?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).context("the key is not PEM")?;
     let key = any_supported_type(&key).context("TLS does not support this type of key")?;
     let certified = CertifiedKey::new(chain, key);
     // This also fails while only one of the two files has been renewed.

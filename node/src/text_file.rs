@@ -1,13 +1,11 @@
 //! Text files that people type or save, in the encodings that editors and shells write.
 
+use cretoai_types::decode_text;
 use std::{borrow::Cow, io};
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark.
+/// As [`decode_text`], with the error type of reading the file.
 pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
-    // UTF-16 without a mark passes for UTF-8 with zero bytes.
-    let text = cretoai_client::decode_text(bytes).filter(|text| !text.contains('\0'));
-    text.map(Cow::into_owned).ok_or_else(|| {
-        let why = "the file is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
-        io::Error::new(io::ErrorKind::InvalidData, why)
-    })
+    decode_text(bytes)
+        .map(Cow::into_owned)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

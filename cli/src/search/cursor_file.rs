@@ -6,8 +6,9 @@
 use crate::files;
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_args::text::printable;
-use cretoai_client::{Query, decode_text};
+use cretoai_client::Query;
 use cretoai_control::files::create_private;
+use cretoai_types::decode_text;
 use std::{
     collections::BTreeMap,
     fs::{self, File, TryLockError},
@@ -29,7 +30,7 @@ pub(super) struct CursorFile {
 }
 
 fn parse(bytes: &[u8]) -> Result<Option<Query>> {
-    let text = decode_text(bytes).context("it is not text")?;
+    let text = decode_text(bytes)?;
     // Tools such as `mktemp` and `touch` create an empty file.
     if text.trim().is_empty() {
         return Ok(None);

@@ -59,7 +59,6 @@ pub use cretoai_entry::{
     Counts, EntryDetails, EntryPage, EntryView, ExportFrame, FieldCounts, Group, Groups, Interval,
     Lacking, SourceList, ValueCount,
 };
-pub use cretoai_types::decode_text;
 pub use events::{Event, Events};
 pub use key::idempotency_key;
 pub use options::Options;

@@ -1,6 +1,7 @@
 //! TLS settings: the trusted CAs, and the client's certificate.
 
-use crate::{Error, decode_text};
+use crate::Error;
+use cretoai_types::decode_text_lossy;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -35,19 +36,22 @@ impl Identity {
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
         let chain = certificates(chain)
             .map_err(|reason| Error::Key(format!("the client certificate: {reason}")))?;
-        let key =
-            decode_text(key).and_then(|key| PrivateKeyDer::from_pem_slice(key.as_bytes()).ok());
-        let missing = || Error::Key("found no unencrypted PEM private key".to_owned());
-        Ok(Self { chain, key: key.ok_or_else(missing)? })
+        let key = PrivateKeyDer::from_pem_slice(decode_text_lossy(key).as_bytes())
+            .map_err(|_| Error::Key("found no unencrypted PEM private key".to_owned()))?;
+        Ok(Self { chain, key })
     }
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let binary = "the file is not PEM text; convert DER with `openssl x509 -inform der`";
-    let text = decode_text(pem).ok_or(binary)?;
+    // Text around the PEM sections may be in any encoding.
+    let text = decode_text_lossy(pem);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
-        Ok(found) if found.is_empty() => Err("found no PEM certificate".to_owned()),
+        Ok(found) if found.is_empty() => {
+            let why = "found no PEM certificate; save PEM as UTF-8, or convert DER with \
+                       `openssl x509 -inform der`";
+            Err(why.to_owned())
+        }
         found => found.map_err(|error| error.to_string()),
     }
 }
@@ -192,6 +196,7 @@ mod tests {
     fn self_signed_certificate_needs_trust_name_and_validity() {
         assert!(accepts(SERVER, "ledger.test", 2050));
         assert!(accepts(&[b"\xef\xbb\xbf", SERVER, CLIENT].concat(), "ledger.test", 2050));
+        assert!(accepts(&[b"# Z\xfcrich\n", SERVER].concat(), "ledger.test", 2050));
         assert!(!accepts(CLIENT, "ledger.test", 2050));
         assert!(!accepts(SERVER, "other.test", 2050));
         assert!(!accepts(SERVER, "ledger.test", 2000));

@@ -35,9 +35,9 @@ use super::{
     sign_in::SignIn,
     topics::{TopicClaim, grant},
 };
-use crate::text;
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
+use cretoai_types::decode_text;
 use serde::Deserialize;
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -185,7 +185,7 @@ impl Tokens {
     }
 
     fn parse_file(file: &[u8]) -> Result<Self> {
-        let text = text::decode(file)?;
+        let text = decode_text(file)?;
         let file: File = toml::from_str(&text).map_err(|error| fault(&text, &error))?;
         let (mut names, mut hashes) = (HashSet::new(), HashMap::new());
         let mut retiring = Retiring::default();

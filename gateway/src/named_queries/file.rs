@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_http_api::{NamedQueryAdvice, NamedQueryView};
 use cretoai_search::{Field, Query, Syntax};
+use cretoai_types::decode_text;
 use cretoai_verify::time::parse_at;
 use serde::Deserialize;
 use std::{collections::HashSet, sync::Arc};
@@ -163,6 +164,7 @@ pub(super) fn parse_each(text: &str) -> (Vec<NamedQuery>, Vec<(String, anyhow::E
 }
 
 pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Vec<NamedQuery>> {
-    let (queries, errors) = parse_each(&crate::text::decode(&files.concat())?);
+    let bytes = files.concat();
+    let (queries, errors) = parse_each(&decode_text(&bytes)?);
     errors.into_iter().next().map_or(Ok(queries), |(_, error)| Err(error))
 }

@@ -11,10 +11,10 @@ pub(crate) use select::{Distrust, Steps};
 pub(crate) use store::Store;
 
 use super::members::Addresses;
-use crate::{kept::Kept, text};
+use crate::kept::Kept;
 use cretoai_client::Server;
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{EpochPin, EpochStep, Genesis, Hash, Validators, decode, encode};
+use cretoai_types::{EpochPin, EpochStep, Genesis, Hash, Validators, decode, decode_text, encode};
 use futures::future::join_all;
 use select::{Selection, fork, has_pin};
 use std::{
@@ -41,7 +41,8 @@ pub(crate) enum PinSource {
 impl PinSource {
     /// Parses a pin file. An empty file means no pin.
     pub(crate) fn parse(files: &[Vec<u8>]) -> anyhow::Result<Option<EpochPin>> {
-        let text = text::decode(&files.concat())?;
+        let bytes = files.concat();
+        let text = decode_text(&bytes)?;
         Ok(Some(text.trim()).filter(|text| !text.is_empty()).map(str::parse).transpose()?)
     }
 
