@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use cretoai_erasure::{MAX_SPANS, Order, Positions, Reason, RecordedOrder, Target, Verb};
-use cretoai_types::{Hash, decode_text_lossy};
+use cretoai_types::{Hash, decode_text};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -88,7 +88,7 @@ impl PlanFile {
         let read = || -> Result<Self> {
             let mut bytes = Vec::new();
             fs::File::open(path)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
-            let plan: Self = serde_json::from_str(&decode_text_lossy(&bytes))?;
+            let plan: Self = serde_json::from_str(&decode_text(&bytes)?)?;
             ensure!(
                 (1..=VERSION).contains(&plan.version),
                 "it has version {}; use a newer release",
@@ -151,5 +151,21 @@ mod tests {
             assert!(PlanFile::read(&path).is_err(), "{wrong}");
         }
         assert!(plan.check_chain(Hash::ZERO).is_ok() && plan.check_chain(Hash([1; 32])).is_err());
+    }
+
+    #[test]
+    fn plan_saved_as_latin1_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("plan.json");
+        let plan =
+            PlanFile::new(Hash::ZERO.to_string(), Reason::Secret, vec![Target::new("ä", [(3, 1)])]);
+        plan.write(&path).unwrap();
+
+        let text = fs::read_to_string(&path).unwrap();
+        let latin1: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+        fs::write(&path, latin1).unwrap();
+
+        let error = PlanFile::read(&path).unwrap_err();
+        assert!(error.is::<cretoai_types::TextError>(), "{error:#}");
     }
 }

@@ -10,7 +10,7 @@ use cretoai_client::{
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::{Content, EntryPage, EntryView, Lacking, Stored, read};
 use cretoai_erasure::Position;
-use cretoai_types::{Hash, Outcome, decode_text_lossy, quoted};
+use cretoai_types::{Hash, Outcome, decode_text, quoted};
 use cretoai_verify::extract::{self, Cursor, PageReader};
 use std::{
     cell::{Cell, RefCell},
@@ -57,8 +57,14 @@ impl ServerArguments {
     pub fn server_at(&self, url: &str) -> Result<Server> {
         let read =
             |path: &PathBuf| fs::read(path).with_context(|| format!("reading {}", path.display()));
-        let token = self.token_file.as_ref().map(read).transpose()?;
-        let token = token.map(|bytes| decode_text_lossy(&bytes).trim().to_owned());
+        let read_token = |path: &PathBuf| -> Result<String> {
+            let bytes = read(path)?;
+            let text =
+                decode_text(&bytes).with_context(|| format!("reading {}", path.display()))?;
+            Ok(text.trim().to_owned())
+        };
+
+        let token = self.token_file.as_ref().map(read_token).transpose()?;
         let token = token.or_else(|| std::env::var("CRETO_TOKEN").ok());
         let credentials =
             Credentials { token, authorities: self.ca.as_ref().map(read).transpose()? };
