@@ -12,7 +12,7 @@ use cretoai_control::{
 };
 use cretoai_erasure::{CLOCK_SKEW_MS, Order, SignedOrder};
 use cretoai_erasure_cli::AdminKey;
-use cretoai_types::{AdminPolicy, AdminSignatures, Hash, ORDER_VALID_MS, Signature};
+use cretoai_types::{AdminPolicy, AdminSignatures, Hash, ORDER_VALID_MS, Signature, decode_text};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
@@ -34,8 +34,8 @@ impl Draft {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
             bytes => bytes.with_context(|| format!("reading {}", path.display()))?,
         };
-        let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-        let draft: Self = serde_json::from_slice(json)
+        let text = decode_text(&bytes).with_context(|| format!("reading {}", path.display()))?;
+        let draft: Self = serde_json::from_str(&text)
             .with_context(|| format!("{} is not a file of signatures", path.display()))?;
         ensure!(
             draft.time_ms <= now_ms + CLOCK_SKEW_MS,
@@ -108,6 +108,20 @@ mod tests {
     use crate::api::Records;
     use cretoai_control::keys::SecretKey;
     use cretoai_erasure::{Reason, Verb};
+
+    #[test]
+    fn draft_saved_by_windows_is_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("signatures");
+        let text = "\u{feff}{\"timeMs\": 5,\r\n\"signatures\": {\"a\": \"b\"}}\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+
+        for bytes in [text.as_bytes(), utf16.as_slice()] {
+            std::fs::write(&path, bytes).unwrap();
+            let draft = Draft::read(&path, 9).unwrap();
+            assert_eq!((draft.time_ms, draft.signatures.len()), (5, 1));
+        }
+    }
 
     #[tokio::test]
     async fn threshold_needs_distinct_admins_who_sign_the_same_plan_in_time() {
