@@ -26,6 +26,10 @@ pub fn decoded<'a>(content_type: &str, event: &'a [u8]) -> Cow<'a, [u8]> {
 }
 
 /// UTF-16 or UTF-32, in which a line feed is not one byte.
+///
+/// Events do not go through [`cretoai_types::decode_text`]. Their content must not fail a request,
+/// because a shipper may drop the batch, and invalid units must be kept, not replaced. The result
+/// of the conversion is part of a payload's id, so it must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WideEncoding {
     width: usize,
@@ -134,6 +138,14 @@ pub(crate) fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
 #[cfg(test)]
 mod tests {
     use super::WideEncoding;
+
+    #[test]
+    fn line_that_starts_like_a_byte_order_mark_does_not_make_its_batch_wide() {
+        for first in [&b"\xff\xfeodd"[..], b"\xfe\xffodd", b"\xff\xfeo\0d\0d\0"] {
+            let body = [first, b"\nsecond\nthird\n"].concat();
+            assert_eq!(WideEncoding::detect(&body), None, "{}", first.escape_ascii());
+        }
+    }
 
     #[test]
     fn one_wide_event_does_not_make_its_neighbours_wide() {

@@ -12,6 +12,7 @@ pub use pattern::{Compiled, Pattern};
 #[doc(hidden)]
 pub use spelling::{RESPELLED_PROFILE, fold_name, respelled_profile};
 
+use cretoai_types::decode_text;
 use jiff::tz::TimeZone;
 use pattern::MAX_OWN_SIZE;
 use std::{
@@ -301,9 +302,8 @@ impl Profile {
         for file in files {
             let read = || {
                 let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-                let wide = crate::WideEncoding::detect(&bytes).map(|wide| wide.to_utf8(&bytes));
-                let text = String::from_utf8(wide.unwrap_or(bytes));
-                Self::from_yaml(&text.map_err(|_| "it is not UTF-8; save it as UTF-8")?)
+                let text = decode_text(&bytes).map_err(|error| error.to_string())?;
+                Self::from_yaml(&text)
             };
             let read = read().map_err(|why| format!("{}: {why}", file.display()))?;
             profiles.extend(read.into_iter().map(Arc::new));
