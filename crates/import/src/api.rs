@@ -14,7 +14,7 @@ pub const PLAN_PATH: &str = "/v1/tail/plan";
 /// a `u64`. The others have expired. The status is 503 while that is undecided.
 pub const RESUBMIT_PATH: &str = "/v1/tail/resubmit";
 /// A POST takes a [`ClaimRequest`], records it if it would change the owner of the tail, and
-/// returns the owner as an `Option<RunId>`. Nodes before 0.9 respond with 404.
+/// returns the owner as an `Option<RunId>`.
 pub const CLAIM_PATH: &str = "/v1/tail/claim";
 
 /// The records whose resubmission the admins authorize.
@@ -42,21 +42,20 @@ impl std::fmt::Display for Records {
     }
 }
 
-/// One step of a resubmission.
+/// One step of a resubmission, after its [`ClaimRequest`]. The discriminants are sent.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[borsh(use_discriminant = true)]
+#[repr(u8)]
 pub enum Step {
-    /// Records the start of an unnamed run in the ledger. A [`ClaimRequest`] takes its place if the
-    /// nodes know that.
-    Start,
     /// Submits consecutive payloads of the plan.
     Submit {
         /// The position of the first one in the plan.
         offset: u64,
         /// The payloads, with their new keys, validities and parts.
         payloads: Vec<Payload>,
-    },
+    } = 1,
     /// Records the end in the ledger.
-    Finish,
+    Finish = 2,
 }
 
 /// A step with its authority.
@@ -75,4 +74,21 @@ pub struct ClaimRequest {
     pub signatures: AdminSignatures,
     /// The claim.
     pub claim: Claim,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_types::{decode, encode};
+
+    #[test]
+    fn steps_keep_their_tags() {
+        for (step, tag) in
+            [(Step::Submit { offset: 0, payloads: Vec::new() }, 1), (Step::Finish, 2)]
+        {
+            let bytes = encode(&step);
+            assert_eq!(bytes[0], tag);
+            assert_eq!(decode::<Step>(&bytes).ok(), Some(step));
+        }
+    }
 }

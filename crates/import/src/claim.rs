@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct RunId(pub [u8; 16]);
 
 impl RunId {
-    /// Stands for a run of a release before 0.9, which has no name.
+    /// The owner after a start without a claim, which chains have from releases before 0.9.
     pub const UNNAMED: Self = Self([0; 16]);
 }
 

@@ -244,14 +244,7 @@ async fn resubmit_one(
     };
     match run.await {
         Ok(_) => std::fs::remove_file(ownership::name_file(&path))?,
-        Err(error) if error.is::<OtherRun>() => {
-            // To an older release, an empty journal would look like that of the owner.
-            if std::fs::metadata(&path)?.len() == 0 {
-                std::fs::remove_file(&path)?;
-                std::fs::remove_file(ownership::name_file(&path))?;
-            }
-            return Err(error);
-        }
+        Err(error) if error.is::<OtherRun>() => return Err(error),
         Err(error) => {
             return Err(
                 error.context("the resubmission is incomplete; the same command resumes it")

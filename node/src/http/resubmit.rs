@@ -331,20 +331,20 @@ async fn resubmit(
         }
     })
     .await?;
-    let action = match step {
+
+    match step {
         Step::Submit { payloads, .. } => {
-            return Ok(encode(&(submit(&server, payloads.into()).await? as u64)));
+            let executed = submit(&server, payloads.into()).await?;
+            Ok(encode(&(executed as u64)))
         }
-        Step::Start => Action::Start,
-        Step::Finish => Action::Finish,
-    };
-    if action == Action::Finish {
-        for event in blocking(&server, |_, tails| finished_within(tails)).await? {
-            record(&server, event).await?;
+        Step::Finish => {
+            for event in blocking(&server, |_, tails| finished_within(tails)).await? {
+                record(&server, event).await?;
+            }
+            record(&server, Event::new(Action::Finish, &plan, None)).await?;
+            Ok(encode(&0_u64))
         }
     }
-    record(&server, Event::new(action, &plan, None)).await?;
-    Ok(encode(&0_u64))
 }
 
 /// Returns the ends of earlier resubmissions that the oldest tail has. The ledger must get them
