@@ -257,8 +257,8 @@ impl Coalescer {
     }
 }
 
-/// The batch request. Each payload has all its fields, because older servers ignore a batch's
-/// topic and headers.
+/// The batch request. Each payload has all its fields, because the attempts of a batch come from
+/// separate calls, each with its own topic, key and validity.
 fn encode(batch: &[Queued], wait: Duration) -> Result<Request<Bytes>, Error> {
     let bytes = batch.iter().map(|queued| queued.submission.data.len() * 4 / 3 + 192).sum();
     let mut body = String::with_capacity(bytes);

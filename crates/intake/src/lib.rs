@@ -51,6 +51,6 @@ pub enum Rejection {
 
 /// The start of an `Idempotency-Key` whose events get their own keys on every route of the intake.
 ///
-/// Journals and spools store only a batch's key. With this prefix it also records the route, and a
-/// client of 0.4 that resumes the batch on the plain route stores no copy.
+/// Journals and spools store only a batch's key. With this prefix it also records the route, so a
+/// resumed batch gets the ids of its first attempt.
 pub const BATCH_KEY_PREFIX: [u8; 4] = [0xe7, 0xc1, 0xa9, 0x5d];
