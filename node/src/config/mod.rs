@@ -4,22 +4,22 @@
 //! its range, and a choice that this node does not offer each stop the start with the key, the
 //! value and what to write instead.
 
+mod file;
 mod nat;
-mod reader;
 mod traces;
 pub mod trusted_checkpoint;
+mod value;
 
 use crate::storage::{Retention, Sealing, StorageOptions, own_write_buffer};
-use cretoai_control::peer_address::{Host, PeerAddress};
+use cretoai_control::peer_address::PeerAddress;
 use cretoai_types::{FaultModel, Hash, Quorum};
 pub use nat::{NatSection, StunServer, TurnServer};
-use reader::Section;
 use std::{
     net::{SocketAddr, SocketAddrV4},
     path::{Path, PathBuf},
 };
 pub use traces::TracesSection;
-use trusted_checkpoint::{NotACheckpoint, TrustedCheckpoint};
+use trusted_checkpoint::TrustedCheckpoint;
 
 /// The reason to refuse a configuration.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +35,13 @@ pub enum ConfigError {
     /// The file is not TOML.
     #[error("configuration is not valid TOML: {0}")]
     Syntax(Box<toml::de::Error>),
-    /// A section or key that does not exist.
-    #[error("`{key}` is not a key of node.toml; {fix}")]
-    Unknown {
+    /// A section or key that does not exist, or whose value has the wrong type, form or range.
+    #[error("`{key}` in node.toml: {problem}")]
+    Key {
         /// The key, with its section.
         key: String,
-        /// The keys that there are.
-        fix: String,
+        /// The value and what to write instead, or the keys that there are.
+        problem: String,
     },
     /// A key without a value that is needed.
     #[error("`{key}` is missing; {fix}")]
@@ -214,9 +214,6 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
         .map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 
-const SECTIONS: &[&str] =
-    &["node", "consensus", "network", "storage", "crypto", "metrics", "traces"];
-
 impl Config {
     /// The sizes of this node's database.
     #[must_use]
@@ -257,17 +254,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`].
     pub fn parse(text: &str, pod_name: Option<&str>) -> Result<Self, ConfigError> {
-        let mut root: toml::Table = text.parse().map_err(|e| ConfigError::Syntax(Box::new(e)))?;
-        let mut sections = Section::split(&mut root, SECTIONS)?.into_iter();
-        let mut next = || sections.next().unwrap_or_default();
-        let node = node(next(), pod_name)?;
-        let consensus = consensus(next())?;
-        let network = network(next())?;
-        let storage = storage(next(), &node.data_dir)?;
-        let crypto = crypto(next(), &node.data_dir)?;
-        let metrics = metrics(next())?;
-        let traces = traces::traces(next())?;
-        let config = Self { node, consensus, network, storage, crypto, metrics, traces };
+        let config = file::parse(text, pod_name)?;
         config.check_together()?;
         Ok(config)
     }
@@ -341,189 +328,4 @@ impl Config {
             ),
         })
     }
-}
-
-fn node(mut section: Section, pod_name: Option<&str>) -> Result<NodeSection, ConfigError> {
-    let id = section.text("id", None)?;
-    let data_dir = section.path("data_dir", "/data".into())?;
-    let log_level =
-        section.choice("log_level", &["error", "warn", "info", "debug", "trace"], 2, "")?;
-    section.finish()?;
-    let (source, id) = match (pod_name.filter(|n| !n.is_empty()), id) {
-        (Some(name), _) => ("POD_NAME", name.to_owned()),
-        (None, Some(id)) => ("node.id", id),
-        (None, None) => {
-            return Err(ConfigError::Missing {
-                key: "node.id".into(),
-                fix: "write the validator's name, or set POD_NAME in the environment".into(),
-            });
-        }
-    };
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
-    if id.is_empty() || id.len() > 253 || !id.chars().all(allowed) {
-        let shown: String = id.chars().take(80).collect();
-        let fix =
-            "a name has 1 to 253 lowercase letters, digits, `-` and `.`, as a pod's name does"
-                .into();
-        return Err(ConfigError::Value { key: source.into(), value: format!("{shown:?}"), fix });
-    }
-    Ok(NodeSection { id, data_dir, log_level })
-}
-
-fn consensus(mut section: Section) -> Result<ConsensusSection, ConfigError> {
-    section.choice(
-        "algorithm",
-        &["bft"],
-        0,
-        "the only supported protocol is PBFT over DAG lanes; ",
-    )?;
-    let consensus = ConsensusSection {
-        quorum_threshold: section.fraction("quorum_threshold", 0.67)?,
-        finality_timeout_ms: section.number("finality_timeout_ms", 500, 50..=60_000)?,
-        max_pending_vertices: section.number("max_pending_vertices", 10_000, 32..=1_000_000)?,
-        max_decisions_per_second: section.number(
-            "max_decisions_per_second",
-            DEFAULT_BUDGET,
-            1..=1_000,
-        )?,
-        trusted_checkpoint: section.optional("trusted_checkpoint", &NotACheckpoint.to_string())?,
-    };
-    section.finish()?;
-    Ok(consensus)
-}
-
-fn network(mut section: Section) -> Result<NetworkSection, ConfigError> {
-    let listen_addr = section.parsed(
-        "listen_addr",
-        "0.0.0.0:9000",
-        "write an IP address and a port, such as \"0.0.0.0:9000\"",
-    )?;
-    let quic_port = section.port("quic_port", 9001)?;
-    let bootstrap_peers = section.peers("bootstrap_peers")?;
-    let discovery =
-        section.choice("discovery", &["static", "dns", "members", "mdns", "dht"], 1, "")?;
-    let port = section.port("dht_port", 9002)?;
-    let bootstrap = section.addresses("dht_bootstrap", "10.0.0.1:9002")?;
-    let control_key = section.optional(
-        "control_key",
-        "write the 64 hexadecimal digits of a key's fingerprint, or leave it out",
-    )?;
-    let nat = nat::nat(section.section("nat", "network.nat")?)?;
-    section.finish()?;
-    let discovery = discovery_of(&discovery, port, bootstrap, &bootstrap_peers, listen_addr)?;
-    nat.check(&discovery)?;
-    let section =
-        NetworkSection { listen_addr, quic_port, bootstrap_peers, control_key, discovery, nat };
-    if matches!(section.discovery, Discovery::Dht { port, .. } if port == quic_port) {
-        let fix = "network.quic_port is the same; choose another, such as 9002".into();
-        return Err(ConfigError::Value {
-            key: "network.dht_port".into(),
-            value: port.to_string(),
-            fix,
-        });
-    }
-    Ok(section)
-}
-
-fn discovery_of(
-    word: &str,
-    port: u16,
-    bootstrap: Vec<SocketAddrV4>,
-    peers: &[PeerAddress],
-    listen: SocketAddr,
-) -> Result<Discovery, ConfigError> {
-    let refused = |key: &str, value: String, fix: &str| {
-        Err(ConfigError::Value { key: format!("network.{key}"), value, fix: fix.into() })
-    };
-    let shown = |value: &dyn std::fmt::Display| format!("\"{value}\"");
-    if word != "dht"
-        && let Some(first) = bootstrap.first()
-    {
-        let fix = "it needs discovery = \"dht\"; set that, or leave the addresses out";
-        return refused("dht_bootstrap", format!("[{}]", shown(first)), fix);
-    }
-    match word {
-        "static" => {
-            let named = peers.iter().find(|peer| matches!(peer.host, Host::Name { .. }));
-            named.map_or(Ok(Discovery::Static), |peer| {
-                let fix =
-                    "discovery = \"static\" resolves no names; write /ip4 or /ip6 addresses, or \
-                     set discovery = \"dns\"";
-                refused("bootstrap_peers", shown(peer), fix)
-            })
-        }
-        "members" => Ok(Discovery::Members),
-        "mdns" => Ok(Discovery::Mdns),
-        "dht" if bootstrap.is_empty() => {
-            let fix = "name at least one node of your DHT, such as [\"10.0.0.1:9002\"]; public \
-                 nodes are never contacted";
-            refused("dht_bootstrap", "[]".into(), fix)
-        }
-        "dht" if listen.is_ipv6() => {
-            let fix = "the DHT supports only IPv4; listen on an IPv4 address, or choose another \
-                 discovery method";
-            refused("listen_addr", shown(&listen), fix)
-        }
-        "dht" => Ok(Discovery::Dht { port, bootstrap }),
-        _ => Ok(Discovery::Dns),
-    }
-}
-
-fn storage(mut section: Section, data_dir: &Path) -> Result<StorageSection, ConfigError> {
-    section.choice("backend", &["rocksdb"], 0, "the ledger is kept in RocksDB; ")?;
-    let storage = StorageSection {
-        path: section.path("path", data_dir.join("db"))?,
-        cache_size_mb: section.number("cache_size_mb", 512, 8..=1_048_576)?,
-        write_buffer_mb: section.number("write_buffer_mb", 128, 8..=65_536)?,
-        reserve_mb: section.number("reserve_mb", 256, 0..=1_048_576)?,
-        retention: Retention {
-            age_ms: limit(section.number("retention_hours", 0, 0..=876_000)?, 3_600_000),
-            bytes: limit(section.number("retention_mb", 0, 0..=1 << 30)?, 1 << 20),
-        },
-        require_archived: section.flag("require_archived", true)?,
-        max_replay: limit(section.number("max_replay", 0, 0..=1_000_000_000)?, 1),
-        seal_records: section.number("seal_records", 1_024, 1..=1_000_000_000)?,
-        seal_after_secs: section.number("seal_after_secs", 3_600, 0..=1_000_000_000)?,
-        segment_mb: section.number("segment_mb", 64, 1..=1_024)?,
-        scrub_mb_per_sec: section.number("scrub_mb_per_sec", 4, 0..=10_000)?,
-        scrub_interval_hours: section.number("scrub_interval_hours", 168, 1..=87_600)?,
-    };
-    section.finish()?;
-    Ok(storage)
-}
-
-/// A limit in a smaller unit, or nothing for 0.
-const fn limit(number: u64, unit: u64) -> Option<u64> {
-    if number == 0 { None } else { Some(number.saturating_mul(unit)) }
-}
-
-fn crypto(mut section: Section, data_dir: &Path) -> Result<CryptoSection, ConfigError> {
-    let signature =
-        "every identity and vote is ML-DSA-87 (FIPS 204), and no weaker one is accepted; ";
-    section.choice("signature_algorithm", &["ml-dsa-87"], 0, signature)?;
-    section.choice("hash_algorithm", &["blake3"], 0, "every id and chain hash is BLAKE3; ")?;
-    let key_path = section.path("key_path", data_dir.join("keys"))?;
-    section.finish()?;
-    Ok(CryptoSection { key_path })
-}
-
-fn metrics(mut section: Section) -> Result<MetricsSection, ConfigError> {
-    let enabled = section.flag("enabled", true)?;
-    let port = section.port("port", 9090)?;
-    let endpoint = section.text("endpoint", Some("/metrics"))?.unwrap_or_default();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
-    if !endpoint.starts_with('/')
-        || endpoint.len() > 128
-        || !endpoint.chars().all(plain)
-        || ["/", "/health", "/ready"].contains(&endpoint.as_str())
-    {
-        let fix = "write a path such as \"/metrics\"; /health and /ready are taken".into();
-        return Err(ConfigError::Value {
-            key: "metrics.endpoint".into(),
-            value: format!("{endpoint:?}"),
-            fix,
-        });
-    }
-    section.finish()?;
-    Ok(MetricsSection { enabled, port, endpoint })
 }

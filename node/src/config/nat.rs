@@ -1,8 +1,13 @@
 //! `[network.nat]`: how others reach a node that is behind a NAT.
 
-use super::{ConfigError, Discovery, reader::Section};
+use super::{ConfigError, Discovery, value};
 use cretoai_control::peer_address::PeerAddress;
+use serde::{
+    Deserialize, Deserializer,
+    de::{SeqAccess, Visitor},
+};
 use std::{
+    fmt,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     str::FromStr,
@@ -51,34 +56,107 @@ pub struct TurnServer {
     pub credential_file: PathBuf,
 }
 
-pub(super) fn nat(mut section: Section) -> Result<NatSection, ConfigError> {
-    let turn_servers = section.sections("turn_servers", "network.nat.turn_servers")?;
-    let nat = NatSection {
-        external_address: section.external_address("external_address")?,
-        stun_servers: section.addresses("stun_servers", "203.0.113.1:3478")?,
-        turn_servers: turn_servers.into_iter().map(turn_server).collect::<Result<_, _>>()?,
-    };
-    section.finish()?;
-    Ok(nat)
+/// `[network.nat]` as it is written.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct NatKeys {
+    #[serde(deserialize_with = "external_address")]
+    external_address: Option<SocketAddr>,
+    #[serde(deserialize_with = "stun_servers")]
+    stun_servers: Vec<StunServer>,
+    #[serde(deserialize_with = "turn_servers")]
+    turn_servers: Vec<TurnKeys>,
 }
 
-fn turn_server(mut section: Section) -> Result<TurnServer, ConfigError> {
-    let fix = "write \"turn:203.0.113.1:3478\" or \"turn:[2001:db8::1]:3478\", with the server's \
-         name or address; only UDP is supported";
-    let url = section.required("url", fix)?;
-    let Some(address) = place_of(&url) else {
-        return Err(ConfigError::Value {
-            key: "network.nat.turn_servers.url".into(),
-            value: format!("{url:?}"),
-            fix: fix.into(),
-        });
-    };
-    let username = section.required("username", "write the TURN username")?;
-    let credential_file = section
-        .required("credential_file", "write the path of a file that holds the user's password")?
-        .into();
-    section.finish()?;
-    Ok(TurnServer { url, address, username, credential_file })
+fn external_address<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<SocketAddr>, D::Error> {
+    let fix = "write an IP address and a port, such as \"203.0.113.7:9001\"";
+    let can_dial = |address: &SocketAddr| address.port() != 0 && !address.ip().is_unspecified();
+    let parse = |text: &str| text.parse::<SocketAddr>().ok().filter(can_dial);
+    value::parsed(deserializer, fix, parse).map(Some)
+}
+
+fn stun_servers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<StunServer>, D::Error> {
+    value::addresses(deserializer, "203.0.113.1:3478")
+}
+
+fn turn_servers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<TurnKeys>, D::Error> {
+    deserializer.deserialize_seq(TurnServersVisitor)
+}
+
+/// Reads the list of TURN servers. Unlike that of `Vec`, its error says how to write the list.
+struct TurnServersVisitor;
+
+impl<'de> Visitor<'de> for TurnServersVisitor {
+    type Value = Vec<TurnKeys>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a section [[network.nat.turn_servers]] for each server")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Vec<TurnKeys>, A::Error> {
+        let mut servers = Vec::new();
+        while let Some(keys) = items.next_element::<TurnKeys>()? {
+            servers.push(keys);
+        }
+        value::bounded(servers)
+    }
+}
+
+impl NatKeys {
+    pub(super) fn into_section(self) -> Result<NatSection, ConfigError> {
+        let turn_servers = self.turn_servers.into_iter().map(TurnKeys::into_server);
+        Ok(NatSection {
+            external_address: self.external_address,
+            stun_servers: self.stun_servers,
+            turn_servers: turn_servers.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// `[[network.nat.turn_servers]]` as it is written. An omitted key is empty.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a section [[network.nat.turn_servers]]")]
+struct TurnKeys {
+    #[serde(deserialize_with = "value::string")]
+    url: String,
+    #[serde(deserialize_with = "value::string")]
+    username: String,
+    #[serde(deserialize_with = "value::string")]
+    credential_file: String,
+}
+
+impl TurnKeys {
+    fn into_server(self) -> Result<TurnServer, ConfigError> {
+        let Self { url, username, credential_file } = self;
+
+        let fix = "write \"turn:203.0.113.1:3478\" or \"turn:[2001:db8::1]:3478\", with the \
+             server's name or address; only UDP is supported";
+        require("url", &url, fix)?;
+        let Some(address) = place_of(&url) else {
+            return Err(ConfigError::Value {
+                key: "network.nat.turn_servers.url".into(),
+                value: format!("{url:?}"),
+                fix: fix.into(),
+            });
+        };
+
+        require("username", &username, "write the TURN username")?;
+        let fix = "write the path of a file that holds the user's password";
+        require("credential_file", &credential_file, fix)?;
+
+        Ok(TurnServer { url, address, username, credential_file: credential_file.into() })
+    }
+}
+
+/// Refuses a key of a TURN server that is omitted or empty.
+fn require(key: &str, text: &str, fix: &str) -> Result<(), ConfigError> {
+    if text.is_empty() {
+        let key = format!("network.nat.turn_servers.{key}");
+        return Err(ConfigError::Missing { key, fix: fix.into() });
+    }
+    Ok(())
 }
 
 /// The place that a TURN URL names.

@@ -209,13 +209,41 @@ fn unknown_keys_and_sections_are_refused_with_the_known_ones() {
         "{error}"
     );
     let error = refused("[backup]\nx = 1");
-    assert!(error.contains("`backup`") && error.contains("[storage]"), "{error}");
+    assert!(error.contains("`backup`") && error.contains("`storage`"), "{error}");
     assert!(refused("id = 'x'").contains("`id`"));
     assert!(refused("node = 'x'").contains("section"));
-    assert!(refused("[network]\nnat = 'x'").contains("[network.nat] is a section"));
+    let error = refused("[network]\nnat = 'x'");
+    assert!(error.contains("`network.nat`") && error.contains("a section"), "{error}");
     let error = refused("[network.nat]\nstun = 'x'");
     assert!(error.contains("network.nat.stun") && error.contains("stun_servers"), "{error}");
     assert!(refused("[node").contains("TOML"));
+}
+
+#[test]
+fn error_for_an_unknown_key_does_not_show_its_value() {
+    let error = refused("[[network.nat.turn_servers]]\npassword = 'hunter2'");
+    assert!(error.contains("network.nat.turn_servers[0].password"), "{error}");
+    assert!(error.contains("credential_file") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn wrong_shapes_are_refused_with_the_right_one() {
+    let addresses = vec!["'/dns/a/udp/1/quic'"; 65].join(", ");
+    let too_many = format!("[network]\nbootstrap_peers = [{addresses}]");
+    for (text, key, fix) in [
+        ("node = ['a']", "`node`", "a section"),
+        ("[[metrics]]\nport = 1", "`metrics`", "single brackets"),
+        (
+            "[network.nat.turn_servers]",
+            "`network.nat.turn_servers`",
+            "[[network.nat.turn_servers]]",
+        ),
+        ("[node]\nid = 2026-01-01", "`node.id`", "double quotes"),
+        (too_many.as_str(), "`network.bootstrap_peers`", "at most 64"),
+    ] {
+        let error = refused(text);
+        assert!(error.contains(key) && error.contains(fix), "{text}: {error}");
+    }
 }
 
 #[test]
