@@ -1,11 +1,12 @@
 //! `cretoai-node db compact`.
 
-use super::{Node, Progress, owner::give_to_owner_of, print, size};
+use super::{Node, Progress, owner::give_to_owner_of, print};
 use crate::{
     metrics::Metrics,
     storage::{Storage, length_of, numbered},
 };
 use anyhow::{Context, ensure};
+use cretoai_control::forecast::size;
 use cretoai_types::PROTOCOL_2;
 use std::{io, path::Path, sync::Arc};
 

@@ -19,6 +19,7 @@ use crate::{
 };
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use cretoai_control::forecast::size;
 use cretoai_serve::logging;
 use cretoai_types::Genesis;
 use std::{
@@ -212,15 +213,6 @@ fn family_table(families: &[FamilySize]) -> String {
         text += &format!("{:<18}{:>12}{:>12}\n", family.name, family.rows, size(family.bytes));
     }
     text
-}
-
-/// Bytes for people.
-fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_000_000 => format!("{} kB", bytes.div_ceil(1_000)),
-        1_000_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
-        _ => format!("{:.2} GB", bytes as f64 / 1e9),
-    }
 }
 
 fn print(text: &str) -> anyhow::Result<()> {
