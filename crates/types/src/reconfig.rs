@@ -14,7 +14,6 @@ use crate::{
     quorum::MAX_MEMBERS,
     validators::{Parameters, Validators},
     version::Version,
-    wire::{DecodeError, decode},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -193,20 +192,6 @@ pub struct Approval {
     pub admins: AdminSignatures,
     /// Signatures of keys of [`Change::concerned`] over [`Reconfig::consent_message`].
     pub consents: Vec<Signature>,
-}
-
-impl Approval {
-    /// Reads an approval. An earlier operator writes one list, with the consents among the
-    /// signatures of admins. Each signature counts only where it verifies, so all of them are taken
-    /// for both.
-    ///
-    /// # Errors
-    /// When the bytes are neither.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let Ok(admins) = decode::<AdminSignatures>(bytes) else { return decode(bytes) };
-        let consents = admins.iter().map(|(_, signature)| signature.clone()).collect();
-        Ok(Self { admins, consents })
-    }
 }
 
 /// Why an order is void.

@@ -3,10 +3,9 @@
 
 use cretoai_test_support::objects::{Check, Key, forged, genesis_of, hash, ordered};
 use cretoai_types::{
-    AdminPolicy, Approval, ChainState, Change, Epoch, FaultModel, Hash, MAX_ADMINS, MAX_BODY,
-    MAX_MEMBERS, NodeId, ORDER_VALID_MS, Parameters, PublicKey, Ready, Reconfig, Sequence,
-    SignedReconfig, Signer, TooFewAdmins, VALIDITY_WINDOW_MS, Validators, View, Void, decode,
-    encode,
+    AdminPolicy, ChainState, Change, Epoch, FaultModel, Hash, MAX_ADMINS, MAX_BODY, MAX_MEMBERS,
+    NodeId, ORDER_VALID_MS, Parameters, PublicKey, Ready, Reconfig, Sequence, SignedReconfig,
+    Signer, TooFewAdmins, VALIDITY_WINDOW_MS, Validators, View, Void, decode, encode,
 };
 
 const TIME: u64 = 1_000;
@@ -562,16 +561,4 @@ fn the_last_leader_goes_on_if_it_stays() {
     chain.state.leaders.newest_origin = View(2);
     chain.end(&chain.order(Change::Remove { id: NodeId(3) }, None, None));
     assert_eq!(chain.validators.leader(View(0)), NodeId(2));
-}
-
-#[test]
-fn an_approval_of_an_earlier_operator_is_read() {
-    let [admin, node] = ["admin", "node"].map(|name| Key::new(name).sign(b"message"));
-    let approval = Approval { admins: vec![(2, admin.clone())], consents: vec![node.clone()] };
-    assert_eq!(Approval::decode(&encode(&approval)), Ok(approval));
-    // No admin has the position under which it put the consents.
-    let earlier = vec![(2, admin.clone()), (u8::MAX, node.clone())];
-    let read = Approval::decode(&encode(&earlier)).unwrap();
-    assert_eq!((read.admins, read.consents), (earlier, vec![admin, node]));
-    assert!(Approval::decode(b"neither").is_err());
 }

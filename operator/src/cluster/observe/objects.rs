@@ -172,7 +172,7 @@ pub fn read_ceremony(config_map: Option<&ConfigMap>) -> Ceremony {
         {
             ceremony.signatures.extend(signatures);
         } else if name.ends_with(APPROVAL)
-            && let Ok(approval) = Approval::decode(&bytes)
+            && let Ok(approval) = decode::<Approval>(&bytes)
         {
             ceremony.signatures.extend(approval.admins);
             ceremony.consents.extend(approval.consents);

@@ -165,16 +165,9 @@ async fn an_operator_signs_the_orders_of_an_older_chain_of_four_owners() {
     let message = request.reconfig.signing_message(chain);
     for (owner, seed) in [("bob", 200), ("carol", 210), ("dave", 220)] {
         assert_eq!(nodes.protocol(), GENESIS_PROTOCOL, "{owner}'s validator has not agreed");
-        let mut admins = policy.sign(&message, &[&key(seed)]);
-        let agreed = key(seed + 1).sign(&consent);
-        if owner == "bob" {
-            // Bob's operator is an older release, which has one list for signatures and consents.
-            admins.push((u8::MAX, agreed));
-            put("bob.approval", &encode(&admins));
-        } else {
-            let consents = vec![agreed];
-            put(&format!("{owner}.approval"), &encode(&Approval { admins, consents }));
-        }
+        let admins = policy.sign(&message, &[&key(seed)]);
+        let consents = vec![key(seed + 1).sign(&consent)];
+        put(&format!("{owner}.approval"), &encode(&Approval { admins, consents }));
         reconcile_once().await;
     }
     assert_eq!(nodes.protocol(), protocol);
