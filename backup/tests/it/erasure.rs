@@ -225,7 +225,7 @@ fn progress() -> Result<Restored, ControlError> {
         chain_hash: String::new(),
         time_ms: 0,
         checkpoint: None,
-        protocol: None,
+        protocol: 3,
     })
 }
 

@@ -345,14 +345,7 @@ impl EmptyNode {
             let last = world.ledger.get(sequence);
             let chain_hash = last.map(|last| last.chain_hash.to_string()).unwrap_or_default();
             let time_ms = last.map_or(0, |last| last.record.proposal.time_ms);
-            Ok(Restored {
-                chain_id,
-                sequence,
-                chain_hash,
-                time_ms,
-                checkpoint: None,
-                protocol: None,
-            })
+            Ok(Restored { chain_id, sequence, chain_hash, time_ms, checkpoint: None, protocol: 3 })
         });
         response.await.unwrap_or_else(|| Err(unreachable_node()))
     }

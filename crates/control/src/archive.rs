@@ -198,9 +198,8 @@ pub struct Restored {
     /// Base64 of the encoded checkpoint that proves it, once that is all.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub checkpoint: Option<String>,
-    /// The chain's protocol version at that checkpoint. Releases before 0.9 do not report it.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub protocol: Option<u32>,
+    /// The chain's protocol version at that checkpoint.
+    pub protocol: u32,
 }
 
 /// One node's archive, to the holder of its control key, of a reader's or of a writer's.

@@ -57,7 +57,7 @@ pub fn genesis_protocol(nodes: &[Option<Restored>]) -> u32 {
 }
 
 fn inherited_protocol(node: &Restored) -> u32 {
-    if node.protocol >= Some(PROTOCOL_4) { PROTOCOL_4 } else { DEFAULT_PROTOCOL }
+    if node.protocol >= PROTOCOL_4 { PROTOCOL_4 } else { DEFAULT_PROTOCOL }
 }
 
 #[cfg(test)]
@@ -66,9 +66,7 @@ mod tests {
 
     #[test]
     fn restored_chain_gets_the_newest_protocol_with_the_quorum_of_its_origin() {
-        for (origin, expected) in
-            [(None, 3), (Some(1), 3), (Some(2), 3), (Some(3), 3), (Some(4), 4)]
-        {
+        for (origin, expected) in [(1, 3), (2, 3), (3, 3), (4, 4)] {
             let restored = Restored {
                 chain_id: String::new(),
                 sequence: 1,
@@ -77,7 +75,17 @@ mod tests {
                 checkpoint: None,
                 protocol: origin,
             };
-            assert_eq!(genesis_protocol(&[Some(restored)]), expected, "{origin:?}");
+            assert_eq!(genesis_protocol(&[Some(restored)]), expected, "{origin}");
         }
+    }
+
+    #[test]
+    fn restore_progress_must_name_the_protocol() {
+        let fields = r#""chainId": "", "sequence": 1, "chainHash": "", "timeMs": 1"#;
+        let parse = |text: String| serde_json::from_str::<Restored>(&text).ok();
+
+        let named = parse(format!(r#"{{ {fields}, "protocol": 4 }}"#));
+        assert_eq!(named.map(|restored| restored.protocol), Some(4));
+        assert_eq!(parse(format!("{{ {fields} }}")), None);
     }
 }

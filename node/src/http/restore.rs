@@ -125,6 +125,6 @@ async fn work(
         chain_hash: progress.chain_hash.to_string(),
         time_ms: progress.time_ms,
         checkpoint: checkpoint.map(|checkpoint| encode_base64(&encode(&checkpoint))),
-        protocol,
+        protocol: protocol.ok_or_else(nothing)?,
     }))
 }

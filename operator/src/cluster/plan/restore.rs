@@ -596,7 +596,7 @@ mod tests {
             chain_hash: Hash([3; 32]).to_string(),
             time_ms: 5,
             checkpoint: complete.then(|| encode_base64(&encode(&certificate))),
-            protocol: None,
+            protocol: 3,
         })
     }
 
@@ -606,10 +606,10 @@ mod tests {
         let protocol = |responses: &[_]| {
             agreed_origin(responses, Hash([1; 32])).map(|_| genesis_protocol(responses))
         };
-        assert_eq!(protocol(&[of(Some(4)), of(Some(4))]), Some(4));
-        assert_eq!(protocol(&[of(Some(3)), of(None)]), Some(3));
-        assert_eq!(protocol(&[of(Some(4)), of(Some(3))]), None);
-        assert_eq!(protocol(&[of(None), of(Some(4))]), None);
+        assert_eq!(protocol(&[of(4), of(4)]), Some(4));
+        assert_eq!(protocol(&[of(3), of(2)]), Some(3));
+        assert_eq!(protocol(&[of(4), of(3)]), None);
+        assert_eq!(protocol(&[of(2), of(4)]), None);
     }
 
     #[test]
