@@ -20,7 +20,6 @@ impl Chain {
     ///
     /// # Errors
     /// When the store cannot be written.
-    #[doc(hidden)]
     pub fn import_epoch_ends(
         &self,
         lineage: &Lineage,

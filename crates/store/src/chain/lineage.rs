@@ -59,7 +59,6 @@ impl Chain {
     ///
     /// # Errors
     /// When the store cannot be read.
-    #[doc(hidden)]
     pub fn older_epochs(&self, chain_id: Hash) -> Result<Option<&[EpochStep]>, StorageError> {
         let chain = self.past()?.iter().find(|(id, _)| *id == chain_id);
         Ok(chain.map(|(_, chain)| chain.epochs.as_slice()))

@@ -66,7 +66,9 @@ impl Database {
 
     /// Returns the space that is available to this process in `directory`, for a database that is
     /// not open.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// When the file system cannot be queried.
     pub fn free_bytes_at(directory: &std::path::Path) -> std::io::Result<u64> {
         let volume = statvfs(directory)?;
         Ok(volume.f_bavail.saturating_mul(volume.f_frsize))

@@ -22,7 +22,6 @@ impl History {
     ///
     /// # Errors
     /// When the store cannot be read.
-    #[doc(hidden)]
     pub fn epoch_end_record(
         &self,
         chain_id: Hash,

@@ -102,7 +102,6 @@ impl Backfill {
 
     /// Returns true if the next request does not justify waiting for an unresponsive peer. Other
     /// nodes and the bucket serve the dates of epochs too, and some may be on no node any more.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_optional(&self) -> bool {
         matches!(self.stage, Stage::EpochEnds(_))
