@@ -69,7 +69,8 @@ pub struct Watermark {
     pub sequence: u64,
     /// The chain hash after it, 64 hexadecimal digits.
     pub chain_hash: String,
-    /// The archive that has them. Senders before 0.5 name none, and their watermark always counts.
+    /// The archive that has them. The operator names none for a CretoBackup whose stored status is
+    /// from before 0.5, and such a watermark always counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveIdentity>,
 }

@@ -1,7 +1,7 @@
 //! A node's whole response to `GET /v1/status`.
 //!
-//! [`NodeStatus`] is part of the client library, whose callers may construct it, so newer fields
-//! are kept beside it.
+//! [`NodeStatus`] is the part that gateways report too. The operator hashes that part to recognise
+//! an idle cluster, so the figures of the volume, which always move, are kept beside it.
 
 use crate::api::NodeStatus;
 use serde::{Deserialize, Serialize};

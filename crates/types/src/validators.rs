@@ -27,11 +27,10 @@ pub const DEFAULT_PROTOCOL: u32 = PROTOCOL_3;
 pub const GENESIS_PROTOCOL: u32 = 1;
 
 /// The first protocol version in which validators drop the signatures of certified vertices.
-/// Below it, a node stores and sends only what 0.1 can read.
 pub const PROTOCOL_2: u32 = 2;
 
-/// The first protocol version whose backups may have formats that 0.4 cannot read. It has the
-/// consensus rules of version 2.
+/// The first protocol version that takes erasure orders, and whose backups have manifests of
+/// version 3 and blocks of version 2. It has the consensus rules of version 2.
 pub const PROTOCOL_3: u32 = 3;
 
 /// The most bytes in a member's name, and in a chain's.

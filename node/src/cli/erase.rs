@@ -38,7 +38,8 @@ pub struct OnChain<A: Args> {
     /// State that no history reader serves the chain's bucket.
     #[arg(long, conflicts_with = "readers")]
     no_reader: bool,
-    /// State that the chain has no backups. Nodes that began before 0.5 cannot tell.
+    /// State that the chain has no backups. Otherwise the nodes are asked, and one that cannot tell
+    /// assumes that it has some.
     #[arg(long, conflicts_with_all = ["readers", "archiver"])]
     no_bucket: bool,
     /// The --listen address of the archiver, which confirms that the bucket has an order.

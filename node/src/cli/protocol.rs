@@ -14,8 +14,8 @@ use std::{
 #[derive(Debug, Args)]
 pub struct ProtocolArguments {
     /// The version. A chain that is there or further already stays as it is. Releases that do not
-    /// support the version can never run the chain again. Version 4 needs release 0.9 or later in
-    /// all gateways, archivers, auditors, monitors and standbys.
+    /// support the version can never run the chain again. So first upgrade all gateways, archivers,
+    /// auditors, monitors and standbys.
     #[arg(value_name = "VERSION", value_parser = version)]
     pub protocol: u32,
     /// The chain.

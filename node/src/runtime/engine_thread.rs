@@ -200,7 +200,7 @@ impl EngineThread {
             stop_for_safety(&reason.to_string());
         }
         // The members of the epoch agreed to its protocol version. This node is not among them, or
-        // runs an older release than it did then.
+        // has been rolled back since.
         if let Some(next) = turn.opened.as_ref().filter(|next| next.protocol > PROTOCOL) {
             stop_for_safety(&not_spoken(next));
         }

@@ -1,7 +1,7 @@
 //! Requests for old records, to backfill or to heal a segment, on a connection of their own.
 //!
-//! The protocol has its own ALPN names, so a release without it refuses the handshake and never
-//! sees a request. Requests and responses are opaque here; the receiver verifies every response.
+//! The protocol has its own ALPN name. Requests and responses are opaque here; the receiver
+//! verifies every response.
 
 use super::{HISTORY_ALPN, Shared, Transport, TransportError, lock, peers::Peer, quic};
 use crate::metrics::Port;

@@ -48,8 +48,7 @@ pub(in crate::transport) async fn tell(shared: &Shared, peer: &Peer, connection:
     }
 }
 
-/// Sends records. Waits for ever if the other end, a node of an earlier version, has no room for
-/// such a stream.
+/// Sends records. Waits for ever if the peer allows no further stream.
 async fn send(connection: &Connection, records: &[u8]) -> Result<(), WriteError> {
     let mut stream = connection.open_uni().await?;
     stream.write_all(&[BOOK]).await?;

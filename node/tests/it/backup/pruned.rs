@@ -98,7 +98,7 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     assert_eq!(
         confirm(Some(newest(real.clone()))).await.archived,
         Some(sequence),
-        "as 0.4 sends it"
+        "it names no archive"
     );
     assert_eq!(confirm(of(&[&old, &new]).map(newest)).await.archived, Some(sequence));
     assert_eq!(confirm(of(&[&old]).map(newest)).await.awaited_archives, [new.clone()].into());

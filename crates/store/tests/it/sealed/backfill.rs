@@ -155,11 +155,11 @@ fn forged_records_and_withheld_evidence_are_rejected() {
     backfill.skip_missing(own).unwrap();
     let end = peer.chain().epoch_certificate(Epoch(0)).unwrap().unwrap().state;
     let header = |storage: &Storage| storage.epoch_end_record(cluster.genesis.chain_id(), &end);
-    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.8");
+    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "no epoch ends");
     assert_eq!(header(own).unwrap(), None);
     step(&mut backfill, peer, own);
     assert_eq!(header(own).unwrap().unwrap(), header(peer).unwrap().unwrap());
-    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.2");
+    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "no evidence");
     assert!(backfill.step(own, &encode(&Some(encode(&Vec::<u8>::new())))).is_err());
     assert!(own.evidence().lacks_evidence().unwrap());
     backfill.reset();

@@ -323,7 +323,7 @@ impl Client {
             Ask::Allocate => {
                 message.add_attribute(&RequestedTransport::new(RequestedTransport::UDP))?;
                 message.add_attribute(&Lifetime::new(LIFETIME_SECONDS))?;
-                // Older servers know only IPv4, and refuse a request that names a family.
+                // A server of RFC 5766 knows only IPv4, and refuses a request that names a family.
                 if self.ipv6 {
                     message.add_attribute(&RequestedAddressFamily::new(AddressFamily::IPV6))?;
                 }
