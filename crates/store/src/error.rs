@@ -111,7 +111,7 @@ pub enum StorageError {
     /// The database has column families that this release does not know.
     #[error(
         "a newer release or another program wrote the database at {path} ({source}): run that \
-         release, or correct storage.db.path"
+         release, or correct storage.path"
     )]
     Foreign {
         /// The database.
@@ -203,5 +203,24 @@ pub(crate) fn undamaged<T>(
     match read {
         Err(error) if error.is_damage() => Ok(None),
         read => read,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use rocksdb::{DB, Options};
+
+    #[test]
+    fn foreign_database_names_the_key_of_node_toml() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("db");
+        // The default options create no database.
+        let source = DB::open(&Options::default(), &path).unwrap_err();
+
+        let message = StorageError::Foreign { path, source }.to_string();
+        assert!(message.ends_with("correct storage.path"), "{message}");
     }
 }
