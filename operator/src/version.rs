@@ -2,8 +2,10 @@
 //!
 //! An older image gets the reason `ImageTooOld` in the status. No chain (ledger) is created with
 //! it, and until `spec.image` is upgraded, no old record is deleted: neither pruned from the nodes
-//! nor expired from the bucket. Backups go on.
+//! nor expired from the bucket. Backups go on. While `spec.api.image` is too old, the chain's
+//! protocol version is not raised.
 
+use cretoai_control::gateway::LoadedConfig;
 use cretoai_crds::CretoClusterStatus;
 
 /// The major and the minor version of the previous release.
@@ -15,6 +17,12 @@ pub(crate) fn is_too_old(versions: &str) -> bool {
         let mut numbers = version.trim().split('.').map_while(|number| number.parse().ok());
         numbers.next().zip(numbers.next()).is_some_and(|found| found < OLDEST_SUPPORTED)
     })
+}
+
+/// Returns true if the gateway that gave `report` is too old. It names no release, but every
+/// supported one reports its protocol version.
+pub(crate) fn is_too_old_gateway(report: &LoadedConfig) -> bool {
+    report.protocol.is_none()
 }
 
 /// Returns the message for `subject`, which is too old, and whose image is set in `field`.

@@ -80,8 +80,7 @@ impl Gateways {
         let name = pod.name_any();
 
         match report {
-            // Every supported release reports its protocol version.
-            Ok(Some(report)) if report.protocol.is_some() => self.reports.push(report),
+            Ok(Some(report)) if !version::is_too_old_gateway(&report) => self.reports.push(report),
             Err(_) if is_leaving => self.unconfirmed.push(format!("{name} on Node {host}")),
             // The message about a release that is too old is not overwritten.
             _ if self.is_too_old => {}

@@ -103,8 +103,8 @@ pub struct ClusterView {
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known. Such
     /// an issuer signs tokens for many organizations.
     pub gateway_warnings: Option<u32>,
-    /// The gateway and backup pods that may not support protocol 4, while that upgrade is pending.
-    pub before_protocol_4: Vec<String>,
+    /// The error message if `spec.api.image` is known to be too old for this operator.
+    pub gateway_too_old: Option<String>,
     /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node
     /// without a zone. It is read only if [`Self::is_sized_for_zones`].
     pub has_several_zones: bool,

@@ -190,7 +190,7 @@ impl World {
             pods_refused: None,
             gateway_failure: None,
             gateway_warnings: None,
-            before_protocol_4: Vec::new(),
+            gateway_too_old: None,
             has_several_zones: false,
             lacks_zones: false,
             missing_class: None,

@@ -1,23 +1,33 @@
-//! Observes the gateway, the HTTP API in front of the validators: its configuration warnings, and
-//! whether any of its pods remains while the cluster drains.
+//! Observes the gateway, the HTTP API in front of the validators: its configuration warnings,
+//! whether its image is too old, and whether any of its pods remains while the cluster drains.
 //!
 //! A cluster drains before it hibernates: it refuses clients until its last record is archived, and
 //! only then stops its pods. The drain waits for the gateway's pods to go.
 //!
 //! A warning is an OIDC entry of the token file that trusts a shared issuer, one that signs tokens
-//! for many organizations, without naming a claim that identifies the user's own. Only older
-//! gateways load such an entry. The warnings are scraped from the gateway's metrics, because only
-//! the gateway parses the token file. Their count decides nothing, so a failed scrape is not an
-//! error. Like all traffic to pods, the scrape bypasses proxies.
+//! for many organizations, without naming a claim that identifies the user's own. Gateways of 0.9
+//! still load such an entry. The warnings are scraped from the gateway's metrics, because only the
+//! gateway parses the token file. Their count decides nothing, so a failed scrape is not an error.
+//! Like all traffic to pods, the scrape bypasses proxies.
 
 use super::labelled;
 use crate::{
-    cluster::view::ClusterView, job::is_overdue, names::METRICS_PORT, resources, spec::Cluster,
+    cluster::{snapshot::running_ip, view::ClusterView},
+    job::is_overdue,
+    names::METRICS_PORT,
+    nodes::Connector,
+    resources,
+    spec::Cluster,
+    version,
 };
 use cretoai_client::{Credentials, Server};
+use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client};
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 /// The start of the metric's line. The space excludes metrics with a longer name.
 const METRIC: &str = "cretoai_api_config_warnings ";
@@ -64,6 +74,45 @@ async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, 
 
     let Some(address) = address else { return Ok(None) };
     Ok(scrape(address).await)
+}
+
+/// Returns the error message if a pod that runs `spec.api.image` shows that image to be too old.
+/// The default image comes with the operator, and is not checked.
+pub(super) async fn too_old_message(
+    client: &Client,
+    connector: &dyn Connector,
+    cluster: &Cluster,
+) -> Result<Option<String>, kube::Error> {
+    let Some(image) = cluster.spec.api.as_ref().and_then(|api| api.image.as_deref()) else {
+        return Ok(None);
+    };
+
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
+    let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
+    let ip = pods.items.iter().filter(|pod| runs_image(pod, image)).find_map(running_ip);
+    let Some(ip) = ip else { return Ok(None) };
+
+    // A pod that does not respond says nothing about its release.
+    let Ok(report) = loaded_config(connector, ip).await else { return Ok(None) };
+    let is_too_old = report.as_ref().is_none_or(version::is_too_old_gateway);
+    Ok(is_too_old.then(|| version::too_old_message(&format!("image {image}"), "spec.api.image")))
+}
+
+/// Returns true if a gateway pod has `image`, and is not terminating.
+fn runs_image(pod: &Pod, image: &str) -> bool {
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let gateway = containers.find(|container| container.name == "api");
+    let has_image = gateway.is_some_and(|container| container.image.as_deref() == Some(image));
+    has_image && pod.metadata.deletion_timestamp.is_none()
+}
+
+/// Returns the report of a gateway pod, or `None` if its image has no such route.
+async fn loaded_config(
+    connector: &dyn Connector,
+    ip: IpAddr,
+) -> anyhow::Result<Option<LoadedConfig>> {
+    let body = connector.pod_status(ip, CONFIG_PATH).await?;
+    Ok(body.map(serde_json::from_value).transpose()?)
 }
 
 /// Returns true if a draining cluster still has a gateway pod. A terminating pod counts, because it

@@ -18,7 +18,6 @@ pub(crate) mod jobs;
 mod metadata;
 mod nodes;
 mod objects;
-mod protocol;
 pub(crate) mod restore;
 mod safeguards;
 mod zones;
@@ -176,7 +175,7 @@ pub async fn observe(
         pods_refused: None,
         gateway_failure: None,
         gateway_warnings: None,
-        before_protocol_4: Vec::new(),
+        gateway_too_old: None,
         has_several_zones: false,
         lacks_zones: false,
         missing_class: missing_class(client, &cluster).await?,
@@ -216,8 +215,7 @@ pub async fn observe(
 
     view.gateway_failure = gateway_failure(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
-    // An upgrade of the chain to protocol version 4 waits for the pods that may not support it.
-    view.before_protocol_4 = protocol::outdated(client, connector, &view, &pods.items, now).await?;
+    view.gateway_too_old = gateway::too_old_message(client, connector, &view.cluster).await?;
 
     // The lists are large, and the nodes may take seconds to respond, so the memory is freed first.
     drop((claims, pods));

@@ -109,7 +109,7 @@ pub struct Assessment {
     pub supported_protocol: Option<u32>,
     /// The chain's protocol version.
     pub protocol: Option<u32>,
-    /// Why `spec.image` is not rolled out.
+    /// Why `spec.image` is not rolled out, or which image in use is too old.
     pub image_held: Option<String>,
     /// The validators' reports of their volumes.
     pub storage: Vec<StorageStatus>,
@@ -252,7 +252,8 @@ impl Assessment {
             image_held: held_image(view)
                 .filter(|_| view.cluster.spec.image.is_some())
                 .map(|held| held.message)
-                .or_else(|| too_old_image_message(view)),
+                .or_else(|| too_old_image_message(view))
+                .or_else(|| view.gateway_too_old.clone()),
             storage: view.storage.values().copied().collect(),
             full_volumes: (view.storage.iter())
                 .filter_map(|(ordinal, storage)| (storage.available_bytes == 0).then_some(*ordinal))

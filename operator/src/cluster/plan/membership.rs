@@ -386,10 +386,6 @@ impl Planner<'_> {
         if self.is_idle() {
             let upgrade = protocol::desired(view, epoch, can_commit(budget.participation, epoch));
             self.change_owners_or_protocol(upgrade);
-            // A rollout of gateways or backup pods ends that wait without a person.
-            if protocol::waits_only_for_pods(view, epoch) {
-                self.membership.blocked = false;
-            }
         }
 
         // A machine may be away for weeks, so its wait is reported late, and holds up nothing.

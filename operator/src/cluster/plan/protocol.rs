@@ -9,14 +9,14 @@
 //! [`PROTOCOL_VERSION`] pins a chain to a version, and raises it if it is below.
 //!
 //! A chain may have several owners, each with an operator of its own. It is never raised
-//! automatically. The gateways (the proxies for clients) and the backup pods also have to support
-//! version 4 before a chain gets it.
+//! automatically. No chain is raised while its gateway (the proxy for clients) is known to be too
+//! old for this operator.
 
 use super::step::ReconfigurationKind;
 use crate::cluster::view::{ClusterView, Pod};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
-use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL, PROTOCOL_4};
+use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL};
 
 /// Returns the version for the genesis of a new chain.
 ///
@@ -59,36 +59,13 @@ pub(super) fn wait_reason(
         ));
     }
 
-    // `before_protocol_4` names the gateway and backup pods that may not support version 4.
-    (protocol >= PROTOCOL_4 && !view.before_protocol_4.is_empty()).then(|| {
-        format!(
-            "protocol version {protocol} needs every gateway to report that it supports it, and \
-             every backup pod to run the validators' image; missing: {}; wait for these pods, or \
-             run a newer release there",
-            view.before_protocol_4.join(", ")
-        )
-    })
-}
-
-/// Returns true if only gateways or backup pods delay the requested version. That is no fault,
-/// because a rollout of these pods ends it.
-pub(super) fn waits_only_for_pods(view: &ClusterView, epoch: &ProvenEpoch) -> bool {
-    !view.before_protocol_4.is_empty()
-        && view.cluster.protocol >= Some(PROTOCOL_4)
-        && supported_versions(view, epoch).all(|(_, newest)| newest >= view.cluster.protocol)
+    // The gateway verifies the validators' signatures, so it has to know the version too.
+    view.gateway_too_old.clone()
 }
 
 /// Describes the effect of a higher protocol version for people.
 pub(super) fn describe(protocol: u32) -> String {
-    let verifiers = if protocol >= PROTOCOL_4 {
-        "; auditors, monitors and standbys need release 0.9 or later"
-    } else {
-        ""
-    };
-    format!(
-        "protocol version {protocol} comes into force, and no older release runs the chain\
-         {verifiers}"
-    )
+    format!("protocol version {protocol} comes into force, which cannot be undone")
 }
 
 /// Returns the description and the change for a higher protocol version that is due now.
@@ -111,9 +88,10 @@ pub(super) fn desired(
         return Ok(None);
     };
 
-    // The raise waits for the end of a rollout, which may be on its way back to an older release.
+    // The raise waits for the end of a rollout, which may be a rollback. A gateway that is too old
+    // is no error here, because the status already has the reason `ImageTooOld`.
     let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
-    if !view.pods.values().all(is_newest) {
+    if !view.pods.values().all(is_newest) || view.gateway_too_old.is_some() {
         return Ok(None);
     }
     if let Some(reason) = wait_reason(view, epoch, protocol) {
@@ -137,8 +115,7 @@ pub(super) fn offer(view: &ClusterView, epoch: &ProvenEpoch) -> Option<String> {
     (newest > current && !view.lacks_epochs()).then(|| {
         format!(
             "all validators here support protocol version {newest}, and {current} is in force; \
-             once you are sure that you need no older release again, type `kubectl creto protocol \
-             {} {newest}`",
+             to raise it permanently, type `kubectl creto protocol {} {newest}`",
             view.cluster.names.cluster
         )
     })

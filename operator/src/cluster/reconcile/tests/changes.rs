@@ -68,8 +68,7 @@ async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_h
 }
 
 #[tokio::test]
-async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod() {
-    const PODS: &str = "/api/v1/namespaces/apps/pods";
+async fn protocol_4_is_never_offered_but_adopted_on_request() {
     let (server, nodes, resource, context) = settled_on_protocol_1().await;
     *nodes.newer.lock().unwrap() = 4;
     *nodes.newest.lock().unwrap() = 4;
@@ -89,45 +88,10 @@ async fn protocol_4_is_never_offered_and_waits_for_every_gateway_and_backup_pod(
     let message = progressing().await;
     assert!(message.contains("`kubectl creto protocol prod 3`"), "{message}");
 
-    let names = crate::names::Names::new("apps", "prod");
-    let running = json!({ "phase": "Running", "podIP": "127.0.0.1" });
-    let pod = |name: &str, labels, container: &str, image: &str| {
-        let spec = json!({ "containers": [{ "name": container, "image": image }] });
-        let metadata = json!({ "name": name, "labels": labels });
-        let pod = json!({ "metadata": metadata, "spec": spec, "status": running });
-        server.lock().unwrap().objects.insert(format!("{PODS}/{name}"), pod);
-    };
-    let archiver = |image| {
-        let labels = crate::resources::backup::labels(&names);
-        pod("archiver", labels, crate::job::CONTAINER, image);
-    };
-    let report = |config| {
-        nodes.pod_reports.lock().unwrap().insert(cretoai_control::gateway::CONFIG_PATH, config);
-    };
-    {
-        let objects = &mut server.lock().unwrap().objects;
-        objects.get_mut(&format!("{PODS}/prod-0")).unwrap()["spec"] =
-            json!({ "containers": [{ "name": "node", "image": "node:new" }] });
-        objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
-            json!({ PROTOCOL_VERSION: "4" });
-    }
-
-    pod("gateway", crate::resources::gateway_managed_selector(&names), "api", "api:old");
-    report(json!({ "tokens": [] }));
-    archiver("node:old");
-    let message = progressing().await;
-    assert!(message.contains("missing: gateway, archiver;"), "{message}");
-
-    for (gateway, image, protocol) in [
-        (None, "node:new", GENESIS_PROTOCOL),
-        (Some(4), "node:old", GENESIS_PROTOCOL),
-        (Some(4), "node:new", 4),
-    ] {
-        report(json!({ "tokens": [], "protocol": gateway }));
-        archiver(image);
-        progressing().await;
-        assert_eq!(nodes.protocol(), protocol, "gateway {gateway:?}, archiver {image}");
-    }
+    server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] =
+        json!({ PROTOCOL_VERSION: "4" });
+    progressing().await;
+    assert_eq!(nodes.protocol(), 4);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 //! run it.
 
 use super::*;
-use cretoai_control::report::StorageStatus;
+use cretoai_control::{gateway::CONFIG_PATH, report::StorageStatus};
 use cretoai_crds::PROTOCOL_VERSION;
 
 struct Setup {
@@ -150,6 +150,34 @@ async fn older_image_is_rolled_out_before_the_raise_and_held_after_it() {
     setup.patch(&image("node:newer"));
     assert_eq!(reason(&setup.settle().await, "Stalled").0, "False");
     assert_eq!(setup.image(), "node:newer");
+}
+
+#[tokio::test]
+async fn pinned_gateway_that_is_too_old_is_reported_and_delays_the_raise() {
+    let mut setup = Setup::on_protocol_1(4, json!({})).await;
+    *setup.nodes.newest.lock().unwrap() = 4;
+    setup.patch(&pinned("4"));
+    setup.patch(&json!({ "spec": { "api": { "image": "api:pinned" } } }));
+
+    let names = crate::names::Names::new("apps", "prod");
+    let labels = crate::resources::gateway_managed_selector(&names);
+    let pod = json!({
+        "metadata": { "name": "gateway", "labels": labels },
+        "spec": { "containers": [{ "name": "api", "image": "api:pinned" }] },
+        "status": { "phase": "Running", "podIP": "233.252.0.9" },
+    });
+    let path = "/api/v1/namespaces/apps/pods/gateway".to_owned();
+    setup.server.lock().unwrap().objects.insert(path, pod);
+
+    setup.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, json!({ "tokens": [] }));
+    let status = setup.settle().await;
+    assert_eq!(reason(&status, "Stalled"), ("True", "ImageTooOld"), "{status}");
+    assert_eq!(setup.nodes.protocol(), 1);
+
+    setup.nodes.pod_reports.lock().unwrap().insert(CONFIG_PATH, json!({ "protocol": 4 }));
+    let status = setup.settle().await;
+    assert_ne!(reason(&status, "Stalled").1, "ImageTooOld");
+    assert_eq!(setup.nodes.protocol(), 4);
 }
 
 #[tokio::test]
