@@ -4,8 +4,8 @@
 //!
 //! The version belongs to the chain, the replicated log on which the validators vote, and fixes its
 //! rules and formats. It is distinct from the software's release. Version 4 lowers the votes that
-//! six validators need to four. Older verifiers then reject the chain's receipts, the offline
-//! proofs that an event was recorded, so the command warns before that step.
+//! six validators need to four. Fewer colluding validators can then fork the chain, so the command
+//! warns before that step.
 
 use super::{WriteOptions, confirm, status_of, warn_if_paused};
 use crate::{
@@ -52,8 +52,8 @@ pub async fn protocol(scope: &Scope, args: &Protocol) -> Result<(), Error> {
     );
     if protocol >= PROTOCOL_4 && current < i64::from(PROTOCOL_4) {
         eprintln!(
-            "Upgrade all auditors, monitors and standbys to 0.9 first. Under protocol 4, six \
-             validators decide with four, and verifiers without that protocol call such receipts invalid."
+            "Under protocol 4, six validators decide with four votes instead of five, and nine \
+             with six. That lowers the margin against forks."
         );
     }
     confirm(args.yes, write_options, &risk)?;

@@ -773,8 +773,7 @@ fn upkeep(snapshot: &Snapshot, report: &StatusReport) -> Option<Step> {
     {
         return Some(Step::new(
             format!("kubectl creto protocol {name} {protocol}{flags}"),
-            "raises the protocol version permanently; do it once you are sure that you need no \
-             older release again",
+            "raises the protocol version permanently",
         ));
     }
 
