@@ -113,7 +113,6 @@ fn nodes_and_gateway(
         numeric_target_port: false,
         claim_size: None,
         running_config: None,
-        nodes_reload: true,
         requires_zone_spread: false,
         min_zones: None,
     };

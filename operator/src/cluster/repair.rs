@@ -13,7 +13,7 @@ use crate::{
     chain_identity::ChainIdentity,
     cluster::{
         plan::{downgrade::held_image, stateful_set, step::Step, volumes, zone_spread},
-        view::{ClusterView, Report, StatefulSet},
+        view::{ClusterView, StatefulSet},
     },
     drift,
     names::RETRY,
@@ -58,9 +58,6 @@ pub fn objects(
     kept_gateway_image: Option<&str>,
 ) -> Vec<Step> {
     let stateful_set = view.stateful_set();
-    let quorum = view.quorum();
-    let lacks_config =
-        |report: &&Report| matches!(report, Report::Status(status) if status.config.is_none());
     // If the desired image is too old for the chain or the operator, the nodes keep an earlier one.
     let held = held_image(view);
     let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
@@ -72,7 +69,7 @@ pub fn objects(
         identity,
         settings,
         pod_count: view.pod_count(),
-        quorum,
+        quorum: view.quorum(),
         others,
         foreign_pods: view.foreign_pods.iter().filter(|pod| pod.in_budget).count(),
         gateway_key: view.gateway_key,
@@ -85,9 +82,6 @@ pub fn objects(
         numeric_target_port: target_port.is_some_and(Value::is_number),
         claim_size: stateful_set.map_or(Some(&size), StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),
-        // Nodes that report no configuration cannot reload one. That is believed only from `w` of
-        // them (the weak quorum), because fewer may all be faulty.
-        nodes_reload: view.reports.values().filter(lacks_config).count() < quorum.w,
         requires_zone_spread: zone_spread::is_required(view),
         min_zones: zone_spread::min_zones(view),
     };

@@ -27,10 +27,9 @@ pub(super) fn node_toml(params: &RenderParams<'_>) -> String {
 /// defaults, so that a change of them restarts no pod.
 pub(super) fn restart_hash(params: &RenderParams<'_>) -> Hash {
     let whole = config_hash(&node_toml(params));
-    // Nodes of earlier releases reload nothing. For them the hash covers the whole file, as it did
-    // in earlier operators. Pods that already run with that hash keep it, and so do not restart.
-    let runs_with_whole = params.running_config == Some(whole.to_string().as_str());
-    if !params.nodes_reload || runs_with_whole {
+    // A stored template may have the hash of the whole file, as operators of 0.1 wrote it. It keeps
+    // that hash until the file changes, so that its pods do not restart.
+    if params.running_config == Some(whole.to_string().as_str()) {
         return whole;
     }
 

@@ -108,8 +108,6 @@ pub struct RenderParams<'a> {
     pub claim_size: Option<&'a str>,
     /// The hash of the configuration in the StatefulSet's pod template.
     pub running_config: Option<&'a str>,
-    /// Whether the nodes reload their configuration while they run.
-    pub nodes_reload: bool,
     /// Whether the default spread of the validators over zones is required, and not only preferred.
     pub requires_zone_spread: bool,
     /// The `minDomains` of a required spread over zones.

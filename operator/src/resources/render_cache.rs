@@ -37,7 +37,6 @@ fn key_of(params: &RenderParams<'_>) -> CacheKey {
         numeric_target_port,
         claim_size,
         running_config,
-        nodes_reload,
         requires_zone_spread,
         min_zones,
     } = *params;
@@ -45,7 +44,7 @@ fn key_of(params: &RenderParams<'_>) -> CacheKey {
     let small = (
         (pod_count, quorum, others, foreign_pods, requires_zone_spread, min_zones),
         (gateway_key, gateway_pin, gateway_serves, service_waits, numeric_target_port),
-        (running_image, kept_image, kept_gateway_image, claim_size, running_config, nodes_reload),
+        (running_image, kept_image, kept_gateway_image, claim_size, running_config),
     );
     (cluster.clone(), identity.clone(), settings.clone(), format!("{small:?}"))
 }

@@ -465,7 +465,6 @@ fn the_operators_labels_win() {
         numeric_target_port: false,
         claim_size: Some("1Gi"),
         running_config: None,
-        nodes_reload: true,
         requires_zone_spread: false,
         min_zones: None,
     };

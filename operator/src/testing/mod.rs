@@ -379,7 +379,6 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         numeric_target_port: false,
         claim_size: None,
         running_config: None,
-        nodes_reload: true,
         requires_zone_spread: false,
         min_zones: None,
     };

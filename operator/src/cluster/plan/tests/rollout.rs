@@ -3,7 +3,8 @@
 //! The chain commits only while a quorum of its validators votes, which is three of four.
 
 use super::*;
-use crate::cluster::view::Report;
+use crate::names::CONFIG_HASH;
+use cretoai_control::api::config_hash;
 use cretoai_crds::{KeptRecords, LogLevel};
 
 #[test]
@@ -36,26 +37,23 @@ fn a_setting_that_running_nodes_take_up_restarts_nobody() {
     assert_eq!((plan.steps, plan.assessment.behind), (vec![], vec![]));
 }
 
-/// Nodes that do not report their configuration are restarted for each change. The resulting
-/// template restarts no node that does report it.
 #[test]
-fn nodes_that_take_up_nothing_are_restarted_for_every_setting() {
+fn stored_template_with_the_hash_of_the_whole_configuration_keeps_it() {
     let mut world = World::alive(4);
     world.resource.spec.tuning.log_level = LogLevel::Debug;
-    let mut view = world.view();
+    world.settle(1);
+    let config_map = Key { kind: Kind::ConfigMap, name: "prod-config".into() };
+    let toml = world.live[&config_map]["data"]["node.toml"].as_str().unwrap();
+    let whole = json!(config_hash(toml).to_string());
 
-    let mut steps = Vec::new();
-    for silent in 0..2 {
-        let Some(Report::Status(status)) = view.reports.get_mut(&silent) else { panic!() };
-        status.config = None;
-        steps = plan(&view, &settings(), world.now_ms).steps;
-        assert_eq!(steps.len(), silent + 1, "one may lie: {steps:?}");
-    }
+    let set = Key { kind: Kind::StatefulSet, name: "prod".into() };
+    let template = &mut world.live.get_mut(&set).unwrap()["spec"]["template"];
+    assert_ne!(template["metadata"]["annotations"][CONFIG_HASH], whole);
+    template["metadata"]["annotations"][CONFIG_HASH] = whole.clone();
+    world.settle(1);
 
-    steps.iter().for_each(|step| world.take(step));
-    assert_eq!(world.plan().assessment.outdated.len(), 4);
-    world.settle(100);
-    assert_eq!((world.plan().steps, world.plan().assessment.outdated), (vec![], vec![]));
+    let template = &world.live[&set]["spec"]["template"];
+    assert_eq!(template["metadata"]["annotations"][CONFIG_HASH], whole);
 }
 
 #[test]
