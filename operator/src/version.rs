@@ -2,8 +2,8 @@
 //!
 //! An older image gets the reason `ImageTooOld` in the status. No chain (ledger) is created with
 //! it, and until `spec.image` is upgraded, no old record is deleted: neither pruned from the nodes
-//! nor expired from the bucket. Backups go on. While `spec.api.image` is too old, the chain's
-//! protocol version is not raised.
+//! nor expired from the bucket. Backups go on, but remove no outdated ones. While `spec.api.image`
+//! is too old, the chain's protocol version is not raised.
 
 use cretoai_control::gateway::LoadedConfig;
 use cretoai_crds::CretoClusterStatus;

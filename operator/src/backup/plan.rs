@@ -31,10 +31,11 @@ use crate::{
         self, JobBuilder, LOCATION, MIN_SEQUENCE, NODE, PRUNE, Source, UPLOADED, WITNESS,
     },
     spec::Cluster,
+    version,
 };
 use cretoai_control::api::NodeStatus;
 use cretoai_crds::{
-    CretoBackup, CretoCluster, Destination, HOLD_ANNOTATION,
+    CretoBackup, CretoCluster, Destination,
     conditions::{Rejection, kind::QUORUM},
 };
 use k8s_openapi::{
@@ -472,9 +473,8 @@ fn pruning_blocker(
         Some("while the chain has no quorum".to_owned())
     } else if witness.verdict(created) != Some(true) {
         Some("because the live validators did not confirm its chain hash".to_owned())
-    } else if !held_ids(&snapshot.backups).is_empty() && created.version.is_none() {
-        // An image that reports no version is too old to know holds.
-        Some(format!("because this node image ignores {HOLD_ANNOTATION}; upgrade it"))
+    } else if created.version.as_deref().is_none_or(version::is_too_old) {
+        Some(format!("because {}", version::too_old_message("the node image", "spec.image")))
     } else {
         None
     }

@@ -70,8 +70,7 @@ pub struct CreateOutput {
     pub size: i64,
     /// How many of those bytes were not in the bucket before.
     pub new_data: i64,
-    /// The pin of the epoch (the validator set) that signed the end of the backup. Images before
-    /// 0.2.0 report neither this field nor the following ones.
+    /// The pin of the epoch (the validator set) that signed the end of the backup.
     #[serde(default)]
     pub signed_by: Option<String>,
     /// The first sequence in the backup.
@@ -80,13 +79,13 @@ pub struct CreateOutput {
     /// The last sequence that has expired, that is, was removed from the bucket for its age.
     #[serde(default)]
     pub expired: Option<i64>,
-    /// The ID of the key that encrypts the backup. Images before 0.3.0 report none.
+    /// The ID of the key that encrypts the backup.
     #[serde(default)]
     pub key: Option<String>,
     /// The minimum size of a volume that restores it.
     #[serde(default)]
     pub restore_size: Option<i64>,
-    /// The final records after `sequence`. Images before 0.7.0 report none.
+    /// The final records after `sequence`, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tail: Option<Tail>,
     /// The version of the program.
@@ -106,8 +105,7 @@ pub struct VerifyOutput {
     pub reread_overdue: Option<i64>,
     /// Describes a hole before this backup: earlier records that the bucket must hold, but lacks.
     pub missing_records: Option<String>,
-    /// Identifies the archive, which is all that the bucket holds of the ledger. Images before 0.5
-    /// name none.
+    /// Identifies the archive, which is all that the bucket holds of the ledger.
     pub archive: Option<ArchiveIdentity>,
     /// The backups that were removed from the bucket.
     pub pruned: PruneOutput,

@@ -115,8 +115,10 @@ async fn status_with(
     written
 }
 
-const CREATED: &str =
-    r#"{"id":"a-1","sequence":9,"chainHash":"ff","payloads":3,"size":10,"newData":4}"#;
+const CREATED: &str = concat!(
+    r#"{"id":"a-1","sequence":9,"chainHash":"ff","payloads":3,"size":10,"newData":4,"#,
+    r#""version":"0.9.0"}"#,
+);
 
 #[tokio::test]
 async fn a_backup_tells_tools_whether_to_wait() {
@@ -552,16 +554,16 @@ async fn only_a_backup_that_the_validators_confirmed_prunes() {
 }
 
 #[tokio::test]
-async fn held_backup_is_not_pruned_even_by_an_image_that_ignores_holds() {
+async fn verification_knows_the_holds_and_prunes_only_with_a_supported_image() {
     let held = [json!({
         "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
         "metadata": { "name": "audit", "annotations": { "cretoai.io/hold": "true" } },
         "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
     })];
-    let current = CREATED.replace('}', r#","version":"0.2.0"}"#);
 
-    for (result, prunes) in [(CREATED, false), (&current, true)] {
-        let status = verification(result, r#"{"end":[9,"ff"]}"#, &held).await;
+    for (version, prunes) in [("null", false), (r#""0.8.0""#, false), (r#""0.9.0""#, true)] {
+        let result = CREATED.replace(r#""0.9.0""#, version);
+        let status = verification(&result, r#"{"end":[9,"ff"]}"#, &held).await;
         let job = status["message"].as_str().unwrap();
         assert!(job.contains(r#"{"name":"CRETO_BACKUPS_HELD","value":"audit-1"}"#), "{job}");
         assert_eq!(job.contains("--prune"), prunes, "{job}");
