@@ -274,12 +274,13 @@ async fn poll_gateways(
         Some(async move { (pod, report.await) })
     }));
 
-    // The protective rules of each pod that responded, or `None` if its response has none.
+    // The protective rules of each pod that has reported them.
     let mut reported = BTreeMap::new();
     for (pod, response) in join_all(requests).await {
-        if let Ok(Some(response)) = &response {
-            // An older gateway does not report its rules.
-            reported.insert(pod.name_any(), Protection::deserialize(&response["rules"]).ok());
+        if let Ok(Some(response)) = &response
+            && let Ok(rules) = Protection::deserialize(&response["rules"])
+        {
+            reported.insert(pod.name_any(), rules);
         }
         if let (Ok(Some(response)), None) = (&response, &pod.metadata.deletion_timestamp) {
             gateways.diagnostics.extend(Diagnostics::deserialize(response));
@@ -297,7 +298,7 @@ async fn poll_gateways(
             || matches!(phase, Some("Failed" | "Succeeded"));
         let report = reported.remove(&pod.name_any());
         if report.is_some() || !has_ended {
-            let rules = report.flatten().unwrap_or_else(|| Protection::of_pod(pod));
+            let rules = report.unwrap_or_else(|| Protection::of_pod(pod));
             gateways.protections.push((pod.name_any(), rules));
         }
     }
