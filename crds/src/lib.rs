@@ -27,6 +27,7 @@ mod history;
 mod members;
 pub mod ownership;
 mod platform;
+pub mod quantity;
 pub mod recovery_file;
 pub mod replacement;
 mod resources;

@@ -4,7 +4,7 @@
 //! defaults and others may add labels. [`change`] compares exactly, so that the Event about a
 //! reverted edit can name the edit even if it was an addition.
 
-use crate::quantity;
+use cretoai_crds::quantity;
 use serde_json::Value;
 
 /// Describes the first field of `desired` that `live` lacks or has with another value.

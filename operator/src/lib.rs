@@ -57,7 +57,6 @@ pub mod leader_election;
 pub mod metrics;
 pub mod names;
 pub mod nodes;
-pub mod quantity;
 #[doc(hidden)]
 pub mod render;
 pub mod resources;

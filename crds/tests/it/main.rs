@@ -6,6 +6,7 @@ mod client_list;
 mod conditions;
 mod destinations;
 mod ownership;
+mod quantity;
 mod recovery_file;
 mod rejection;
 mod rules;

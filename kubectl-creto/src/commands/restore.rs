@@ -44,6 +44,7 @@ use cretoai_bucket::{
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
     Recovery, Rotation,
+    quantity::thousandths,
     safeguards::{DEFAULT_TOPIC, default_clients, resolve},
 };
 use k8s_openapi::{
@@ -538,17 +539,6 @@ pub(super) fn check_reader(spec: &CretoClusterSpec) -> Result<(), String> {
     }
 }
 
-/// Parses a Kubernetes quantity, such as `10Gi`, into bytes.
-fn bytes(quantity: &str) -> Option<f64> {
-    let units = ["k", "M", "G", "T", "P"].into_iter().zip(["Ki", "Mi", "Gi", "Ti", "Pi"]).zip(1..);
-    let mut units = units.flat_map(|((decimal, binary), power)| {
-        [(decimal, 1000_f64.powi(power)), (binary, 1024_f64.powi(power))]
-    });
-    let found = units.find_map(|(suffix, unit)| Some((quantity.strip_suffix(suffix)?, unit)));
-    let (number, unit) = found.unwrap_or((quantity, 1.0));
-    Some(number.parse::<f64>().ok()? * unit)
-}
-
 /// Returns the size of the new volumes: the `given` one, or else twice the `needed` bytes and at
 /// least 10Gi.
 ///
@@ -563,14 +553,14 @@ pub(super) fn volume_size(
     const MIN_SIZE_GIB: u64 = 10;
 
     let suggested = format!("{}Gi", needed.saturating_mul(2).div_ceil(GIB).max(MIN_SIZE_GIB));
+    let is_too_small =
+        |size: &str| thousandths(size).is_some_and(|size| size / 1000 < u128::from(needed));
     match given {
-        Some(size) if !is_partial && bytes(&size).is_some_and(|size| size < needed as f64) => {
-            Err(format!(
-                "it needs at least {} MiB on each volume, and the size is {size}; pass \
+        Some(size) if !is_partial && is_too_small(&size) => Err(format!(
+            "it needs at least {} MiB on each volume, and the size is {size}; pass \
                  --storage-size {suggested}",
-                needed >> 20
-            ))
-        }
+            needed >> 20
+        )),
         given => Ok(given.unwrap_or(suggested)),
     }
 }

@@ -18,14 +18,16 @@ use crate::{
         BASE_TEMPLATE, CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY,
         VALIDATORS, ZONE,
     },
-    quantity,
     spec::Cluster,
 };
 use cretoai_control::{
     api::decode_base64,
     keys::{MlDsa87, SecretKey},
 };
-use cretoai_crds::ceremony::{APPROVAL, GENESIS, OFFER, ORDER, SIGNATURE};
+use cretoai_crds::{
+    ceremony::{APPROVAL, GENESIS, OFFER, ORDER, SIGNATURE},
+    quantity,
+};
 use cretoai_types::{
     AdminSignatures, Approval, MAX_MEMBERS, Offer, SignedGenesis, SignedReconfig, decode,
 };

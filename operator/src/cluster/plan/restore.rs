@@ -30,7 +30,6 @@ use crate::{
     cluster::{snapshot::RestoreSnapshot, view::ClusterView},
     failure::Failure,
     job::{ObservedJob, Run},
-    quantity::thousandths,
     resources::backup::{
         environment::UNTESTED,
         jobs::{JobBuilder, RESTORES, restore_name},
@@ -44,7 +43,7 @@ use cretoai_control::{
     client::ControlError,
     keys::{KeyError, SecretKey},
 };
-use cretoai_crds::{Destination, Recovery};
+use cretoai_crds::{Destination, Recovery, quantity::thousandths};
 use cretoai_types::{Hash, NotAHash, Origin};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Secret};
 use std::time::Duration;

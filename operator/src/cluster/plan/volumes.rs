@@ -13,10 +13,9 @@ use crate::{
     chain_identity::ChainIdentity,
     cluster::view::{AdminKey, ClusterView, GenesisConfigMap, Volume},
     names::CLUSTER_UID,
-    quantity,
     resources::{Key, Kind},
 };
-use cretoai_crds::RetentionPolicy;
+use cretoai_crds::{RetentionPolicy, quantity};
 use cretoai_types::believed;
 
 /// How many days before a volume is full the status warns, and `autoExpand` acts.

@@ -21,7 +21,6 @@ use super::{
 use crate::{
     job::{CONTAINER, REVISION},
     names::SEED_KEY,
-    quantity::thousandths,
     resources::{
         metadata,
         parts::{self, filled, owned_by, read_only, secret_volume, variable},
@@ -32,6 +31,7 @@ use crate::{
 use cretoai_crds::{
     Destination, Retention,
     client_list::{LIST_KEY, list_secret},
+    quantity::thousandths,
 };
 use cretoai_types::Hash;
 use k8s_openapi::{
