@@ -632,7 +632,7 @@ pub struct BackupFailure {
 pub struct BackupSummary {
     /// Size in the bucket, such as "1.2 GiB".
     pub size: String,
-    /// Part of it that was new, such as "16.0 MiB".
+    /// Part of it that was new, such as "16 MiB".
     pub new_data: String,
     /// Duration of the upload, such as "42s".
     pub duration: String,

@@ -1,4 +1,4 @@
-//! Formats sizes, durations and messages for the status.
+//! Formats durations and messages for the status.
 
 /// The number of characters after which a message in the status is truncated.
 const MAX_MESSAGE: usize = 600;
@@ -10,23 +10,6 @@ pub(crate) fn shorten(text: &str) -> String {
         return text.to_owned();
     }
     text.chars().take(MAX_MESSAGE).chain("...".chars()).collect()
-}
-
-/// Formats a number of bytes with a binary unit, such as `1.5 GiB`.
-#[must_use]
-pub(crate) fn bytes(count: i64) -> String {
-    let mut value = count as f64;
-    let mut units = ["B", "KiB", "MiB", "GiB", "TiB"].into_iter();
-    let mut unit = units.next().unwrap_or_default();
-    for larger in units {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = larger;
-    }
-
-    if unit == "B" { format!("{count} B") } else { format!("{value:.1} {unit}") }
 }
 
 /// Formats a duration with at most two units, such as `2h5m`.

@@ -25,8 +25,9 @@ use crate::{
         status::{condition, condition_status, since},
     },
     failure::Failure,
-    text::{bytes, shorten, span},
+    text::{shorten, span},
 };
+use cretoai_control::forecast;
 use cretoai_crds::{
     BackupSummary, CretoBackup, CretoBackupStatus, Destination, conditions::Rejection,
 };
@@ -184,8 +185,8 @@ fn record_upload(
     status.restore_bytes = created.restore_size;
     status.new_bytes = Some(created.new_data);
     status.summary = Some(BackupSummary {
-        size: bytes(created.size),
-        new_data: bytes(created.new_data),
+        size: forecast::size(created.size.unsigned_abs()),
+        new_data: forecast::size(created.new_data.unsigned_abs()),
         duration: span(end.duration_since(start).as_secs()),
     });
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
-use crate::text::{bytes, span};
+use crate::text::span;
 
 fn upload(node: &str, run: Run) -> Upload {
     Upload { node: node.into(), run, check: None, is_lost: false }
@@ -156,7 +156,6 @@ fn a_node_with_all_records_goes_before_those_that_began_at_a_snapshot() {
 
 #[test]
 fn figures_are_for_people() {
-    assert_eq!([0, 1023, 1 << 20, 3 << 29].map(bytes), ["0 B", "1023 B", "1.0 MiB", "1.5 GiB"]);
     assert_eq!([5, 65, 3700].map(span), ["5s", "1m5s", "1h1m"]);
 }
 

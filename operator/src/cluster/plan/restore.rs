@@ -35,12 +35,12 @@ use crate::{
         jobs::{JobBuilder, RESTORES, restore_name},
     },
     spec::{Cluster, Settings},
-    text::bytes,
 };
 use cretoai_control::{
     archive::Restored,
     bootstrap::{agreed_origin, genesis_protocol},
     client::ControlError,
+    forecast,
     keys::{KeyError, SecretKey},
 };
 use cretoai_crds::{Destination, Recovery, quantity::thousandths};
@@ -370,7 +370,8 @@ fn check_size(
     let size = thousandths(&storage.size).and_then(|size| i64::try_from(size / 1000).ok());
     match needed.zip(size).filter(|(needed, size)| is_whole && needed > size) {
         Some((needed, _)) => {
-            Err(RestoreWait::TooSmall { needed: bytes(needed), size: storage.size.clone() })
+            let needed = forecast::size(needed.unsigned_abs());
+            Err(RestoreWait::TooSmall { needed, size: storage.size.clone() })
         }
         None => Ok(()),
     }

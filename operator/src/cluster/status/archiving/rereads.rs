@@ -13,8 +13,8 @@
 use crate::{
     resources::backup::jobs::{REREAD_DAYS, REREAD_LIMIT_MB},
     schedule,
-    text::bytes,
 };
+use cretoai_control::forecast;
 use cretoai_crds::{Backup, CretoBackupStatus};
 use k8s_openapi::jiff::Timestamp;
 
@@ -28,7 +28,7 @@ const MIB: i64 = 1 << 20;
 /// overdue.
 pub(crate) fn overdue(spec: &Backup, unread: Option<i64>) -> Option<String> {
     let (Some(unread), Some(_)) = (unread, spec.reread_within_days) else { return None };
-    let unread = bytes(unread);
+    let unread = forecast::size(unread.unsigned_abs());
     Some(format!(
         "{unread} of older objects were not re-read within spec.backup.rereadWithinDays; raise \
          that or rereadLimitMb"
@@ -68,7 +68,7 @@ pub(in crate::cluster::status) fn stretched(
     Some(format!(
         "older objects are re-read every {period}, because spec.backup.rereadLimitMb allows {} for \
          each backup",
-        bytes(limit)
+        forecast::size(limit.unsigned_abs())
     ))
 }
 
