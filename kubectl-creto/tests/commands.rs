@@ -896,15 +896,15 @@ async fn bucket_without_local_credentials_is_read_in_a_pod_with_the_destinations
 }
 
 #[tokio::test]
-async fn operators_image_as_relay_image_gives_way_to_the_node_image_of_its_registry() {
-    let (world, image) = (whole().await, "--relay-image=mirror.test/cretoai-operator:0.6.0");
-    world.done(&["restore", "--list", "--bucket=gs://chains", image]).await;
+async fn relay_image_that_is_no_node_image_is_named_and_no_other_is_tried() {
+    let world = whole().await;
+    let list = ["restore", "--list", "--bucket=gs://chains", "--relay-image=other:1"];
+
+    let printed = world.refused(&list).await;
+
+    assert!(printed.contains("a pod with image other:1"), "{printed}");
     let writes = world.writes();
-    let [_, (Method::DELETE, ..), (_, _, pod), (Method::DELETE, ..)] = writes.as_slice() else {
-        panic!("{writes:?}")
-    };
-    let expected = concat!("mirror.test/cretoai-node:", env!("CARGO_PKG_VERSION"));
-    assert_eq!(pod["spec"]["containers"][0]["image"], expected);
+    assert!(matches!(writes.as_slice(), [_, (Method::DELETE, ..)]), "{writes:?}");
 }
 
 #[tokio::test]

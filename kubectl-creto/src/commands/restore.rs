@@ -75,8 +75,8 @@ pub struct Restore {
     /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
-    /// The image of the pod that reads the bucket if this machine cannot. The default is the
-    /// operator's node image, which also takes the place of an image that cannot read buckets.
+    /// The node image for the pod that reads the bucket if this machine cannot. The default is the
+    /// operator's node image.
     #[arg(long, value_name = "IMAGE")]
     pub relay_image: Option<String>,
     /// Rehearse a recovery: restore a copy without backups, read the whole ledger from the bucket,

@@ -106,34 +106,18 @@ fn variables(spec: &CretoClusterSpec, destination: &Destination) -> Vec<Value> {
     variables
 }
 
-/// Returns the images to try, in order, until one has the proxy. `named` is that of --relay-image.
-///
-/// They are `named`, the operator's default image for nodes, and `spec.image`. None of them need
-/// have the proxy: an older script may pass the operator's own image as --relay-image, and a
-/// cluster may run a release without the proxy. The last resort is therefore this release's node
-/// image in the same registry.
-pub(in crate::commands) async fn images(
+/// Returns the pod's image: `named`, which is that of --relay-image, or else the operator's default
+/// image for nodes. `spec.image` stands in if that is unknown, as to a user who may not list the
+/// operator's pods.
+pub(in crate::commands) async fn image(
     scope: &Scope,
     spec: &CretoClusterSpec,
     named: Option<&str>,
-) -> Vec<String> {
-    let default = default_image(scope).await;
-    let mut images = Vec::from_iter(named.map(str::to_owned));
-    // The spec may pin an image that is older than the operator's.
-    images.extend(default.iter().chain(&spec.image).cloned());
-    if let Some(error) = default.err()
-        && images.is_empty()
-    {
-        eprintln!("warning: no pod can read it, unless --relay-image names a node image: {error}");
+) -> Result<String, Error> {
+    if let Some(named) = named {
+        return Ok(named.to_owned());
     }
-
-    let mut references = images.iter().filter_map(|image| image.rsplit_once('/'));
-    let own = references
-        .find(|(_, name)| name.starts_with("cretoai-"))
-        .map(|(registry, _)| format!("{registry}/cretoai-node:{}", env!("CARGO_PKG_VERSION")));
-    images.extend(own);
-    images.dedup();
-    images
+    default_image(scope).await.or_else(|error| spec.image.clone().ok_or(error))
 }
 
 /// Returns the operator's default image of nodes. Anybody can give a pod the operator's label, so

@@ -175,17 +175,20 @@ impl<'a> Connector<'a> {
         }
 
         let relay_image = self.options.relay_image.as_deref();
-        for image in bucket_pod::images(scope, self.spec, relay_image).await {
-            match self.start_proxy(destination, &image).await {
-                Ok(route) => self.route = Some(route),
-                // The proxy itself fails with 1. Any other code comes from an image without it.
-                Err(Error::PodExited { code, .. }) if code != 1 => {
-                    eprintln!("warning: {image} is no node image: exit code {code}");
-                    continue;
-                }
-                Err(error) => eprintln!("warning: cannot read it through the cluster: {error}"),
+        let image = match bucket_pod::image(scope, self.spec, relay_image).await {
+            Ok(image) => image,
+            Err(error) => {
+                eprintln!(
+                    "warning: no pod can read it, unless --relay-image names a node image: {error}"
+                );
+                return Ok(reader);
             }
-            break;
+        };
+        match self.start_proxy(destination, &image).await {
+            Ok(route) => self.route = Some(route),
+            Err(error) => {
+                eprintln!("warning: cannot read it through a pod with image {image}: {error}");
+            }
         }
         Ok(reader.through(self.route.as_ref()))
     }
