@@ -8,8 +8,7 @@
 
 use cretoai_crds::conditions::{Rejection, RejectionReason};
 
-/// The prefix of a rejection in a message. The kubectl plugin up to release 0.5 searches for these
-/// words, so they must not change.
+/// The prefix of a rejection in a message.
 const REFUSES: &str = "the API server refuses";
 
 /// A failure to read, write or start something.

@@ -121,7 +121,6 @@ fn format_toml(params: &RenderParams<'_>, spec: &CretoClusterSpec) -> String {
 
     let peers = bootstrap_peers(params, spec);
 
-    // Older nodes do not know this section, so it is written only if the spec asks for it.
     let traces = spec.monitoring.traces.as_ref();
     let traces = traces.map(|Traces { endpoint, one_in }| {
         format!("\n[traces]\nendpoint = \"{endpoint}\"\none_in = {one_in}\n")

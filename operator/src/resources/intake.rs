@@ -5,9 +5,9 @@
 //! `spec.api.intake` has the rules of each topic. The gateway's logs of its own requests and its
 //! named queries are set here too.
 //!
-//! The settings are environment variables, not flags, so that an older gateway image ignores them
-//! and still starts. A list has one item per line, and a rule of one topic has the form
-//! `topic=value`.
+//! The settings are environment variables, not flags, so that a gateway of the previous release
+//! ignores a new one and still starts. A list has one item per line, and a rule of one topic has
+//! the form `topic=value`.
 
 use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};

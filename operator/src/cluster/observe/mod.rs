@@ -452,8 +452,8 @@ async fn get(
         Api::namespaced_with(client.clone(), namespace, &key.kind.resource());
     let object = match api.get_opt(&key.name).await {
         // An optional object, such as one for monitoring, counts as absent if its API is missing or
-        // may not be read. The operator's role may be of an earlier release. If the spec asks for
-        // such an object, creating it fails with the API server's own message.
+        // may not be read. With `rbac.create: false`, the operator's role may leave such kinds out.
+        // If the spec asks for such an object, creating it fails with the API server's own message.
         Err(kube::Error::Api(status))
             if key.kind.is_optional() && (status.is_forbidden() || status.code == NO_SUCH_API) =>
         {

@@ -395,9 +395,7 @@ fn locate(view: &ClusterView, recovery: &Recovery) -> Result<Target, RestoreWait
     let mut args = Vec::new();
     args.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
     args.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
-    // `end` is where the bucket has to end in a planned move of the ledger. It is passed as a flag,
-    // because an older image refuses an unknown flag. It would ignore an environment variable, and
-    // lose records.
+    // `end` is where the bucket has to end in a planned move of the ledger.
     args.extend(recovery.end.as_ref().map(|end| format!("--end={end}")));
 
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {

@@ -1,7 +1,7 @@
 //! Renders the environment variables of a pod that accesses a destination, the bucket for backups.
 //!
-//! New settings are variables and not flags: a Job may run an older image, which ignores unknown
-//! variables and rejects unknown flags.
+//! New settings are variables and not flags: a Job may run the previous release, which ignores
+//! unknown variables and rejects unknown flags.
 //!
 //! The pods run `cretoai-backup` on the chain, a cluster's ledger. They are Jobs, or the archiver,
 //! which uploads each new record. Two of them access a second bucket, whose settings get a prefix:
@@ -105,7 +105,7 @@ pub(crate) fn variables(
 /// is the origin. A restored chain continues the log of the chain `take_over_from`, and a higher
 /// `origin_number` starts a new log.
 ///
-/// An older image ignores them, and a missing Secret does not keep the pod from archiving.
+/// A missing Secret does not keep the pod from archiving.
 pub(crate) fn anchoring_variables(spec: &Anchoring) -> Vec<EnvVar> {
     let witnesses: Vec<_> = spec
         .witnesses

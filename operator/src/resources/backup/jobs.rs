@@ -90,8 +90,7 @@ const TTL_SECONDS: i32 = 24 * 3600;
 pub(crate) const REREAD_DAYS: i32 = 7;
 /// The default of `spec.backup.rereadLimitMb`.
 pub(crate) const REREAD_LIMIT_MB: i32 = 65_536;
-/// The variable with the time at which an archive was opened. The programs of earlier releases
-/// refuse an argument that they do not know.
+/// The variable with the time at which an archive was opened.
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
 /// The variable with the backups that CretoBackups list.
 const LISTED: &str = "CRETO_BACKUPS_LISTED";
@@ -388,7 +387,7 @@ impl<'a> JobBuilder<'a> {
         format!("{} from {}{}", target.join(" "), self.location(), String::from_iter(variables))
     }
 
-    /// Returns the settings of a restore that are variables, so that older images ignore them.
+    /// Returns the settings of a restore that are passed as variables.
     ///
     /// The maximum age and size are the nodes' limits on old records. `newest_mb` restores only
     /// that much of the newest records. `start_after_hidden` permits a restore that leaves out an

@@ -284,9 +284,9 @@ pub(super) fn plan(planner: &mut Planner<'_>) -> Result<()> {
         result = result.and(collected.problem.map_or(Ok(()), Err));
     }
 
-    // A gateway of an older release that cannot load `expires_at` never starts, so it could not
-    // report that it lacks support. While no gateway reports, a stored file without that field is
-    // therefore kept.
+    // A gateway of 0.9 never starts with a file that has `expires_at`, so it could not report that
+    // it lacks support. While no gateway reports, a stored file without that field is therefore
+    // kept.
     let unexpired = without_expiry(&list.clients, now);
     let is_unchanged = !gateways.is_reported() && tokens_file(&unexpired) == text(live, TOKENS_KEY);
     let loadable = if gateways.lacks_expiry() || is_unchanged { &unexpired } else { &list.clients };
