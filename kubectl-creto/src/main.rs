@@ -115,7 +115,7 @@ enum Verb {
     #[command(after_help = "Examples:
   kubectl creto recovery-file prod --file prod.recovery.age")]
     RecoveryFile(recovery_file::Save),
-    /// Gives the spec that a restore of 0.3 or earlier created back to the manifest.
+    /// Gives a spec that a restore still owns back to the manifest.
     ReleaseFields(ReleaseFields),
     /// Forwards a port to the gateway, and sets up `cretoai` for a client.
     #[command(after_help = "Examples:

@@ -206,8 +206,8 @@ impl RecoveryFile {
 
         let mut names = references.secrets;
         names.insert(list_secret(&name));
-        // People save a file just before they upgrade the operator. An older operator created these
-        // two Secrets only for a gateway that authenticates its callers, so do not require them.
+        // People save a file just before they upgrade the operator. That of 0.9 created these two
+        // Secrets only for a gateway that authenticates its callers, so do not require them.
         if !has_safeguards && spec.effective(&name).api.is_none_or(|api| !api.authenticates()) {
             names.remove(&seed_secret(&name));
             names.remove(&list_secret(&name));

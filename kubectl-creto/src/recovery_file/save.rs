@@ -128,8 +128,7 @@ async fn missing_keys(scope: &Scope, cluster: &CretoCluster) -> Result<Option<St
             None => "the validators to start".to_owned(),
         }));
     };
-    // An operator that writes no `status.safeguards` is an older one, and may never create these
-    // Secrets.
+    // The operator of 0.9 writes no `status.safeguards`, and may never create these Secrets.
     if status.safeguards.is_none() {
         return Ok(None);
     }
