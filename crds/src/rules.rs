@@ -50,6 +50,8 @@ pub(crate) fn schedule(field: &str) -> Rule {
 
 /// Returns the rule for the schedule of key rotation. Beyond [`schedule`], it accepts what stored
 /// specs from before 0.2.0 may have: `L`, `W` or `#` in the day fields, and a trailing `UTC`.
+///
+/// Ratcheting is not enough here: a restore creates a new object from the spec in a recovery file.
 pub(crate) fn rotation_schedule() -> Rule {
     let rule = format!(
         "self.matches('{}') || self.matches('^ *([^ =]+ +){{5}}UTC *$') || \

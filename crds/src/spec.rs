@@ -165,7 +165,7 @@ use std::collections::BTreeMap;
 #[serde(rename_all = "camelCase")]
 pub struct CretoClusterSpec {
     /// Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
-    /// ones, rounded down: 3 tolerate none, 4 tolerate one. Under protocol 4, 6 also tolerate two
+    /// ones, rounded down: 3 tolerate none, 4 tolerate one. In a new chain, 6 also tolerate two
     /// absent ones, and 9 three. Validators are added and removed one at a time.
     pub replicas: i32,
 
@@ -612,9 +612,9 @@ pub struct Consensus {
     #[serde(default = "default_max_pending_vertices")]
     #[schemars(range(min = 100, max = 1_000_000))]
     pub max_pending_vertices: i32,
-    /// The decision budget: most decisions per second, from protocol version 2 on. The default is
-    /// 200. A lower value saves traffic and disk space, and adds latency for every client; lingerMs
-    /// in spec.api.intake.topics does so for one topic.
+    /// The decision budget: most decisions per second. The default is 200. A lower value saves
+    /// traffic and disk space, and adds latency for every client; lingerMs in
+    /// spec.api.intake.topics does so for one topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1000))]
     pub max_decisions_per_second: Option<i32>,

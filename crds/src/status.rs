@@ -28,7 +28,7 @@ pub struct CretoClusterStatus {
     /// Whether the chain is bootstrapped. It never becomes false again.
     #[serde(default)]
     pub bootstrapped: bool,
-    /// Version of the nodes that bootstrapped the chain, from 0.3 on.
+    /// Version of the nodes that bootstrapped the chain, if its genesis ConfigMap records it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap_version: Option<String>,
     /// Hash of the genesis, which identifies the chain: 64 hexadecimal digits.

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 /// A caller of the gateway.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-// An older operator, plugin or CRD drops `topicPrefixes`. A client without `topics` would then get
-// all topics. The first rule requires `topics` too, so that such a client gets less instead.
+// An absent `topics` grants all topics, which a client with `topicPrefixes` does not mean. So the
+// first rule requires `topics` beside them.
 #[x_kube(validation = Rule::new("has(self.topicPrefixes) ? has(self.topics) : \
     (!has(self.topics) || self.topics.size() > 0)")
     .message("spec.api.clients[].topicPrefixes needs topics, which may then be []; without \
