@@ -13,9 +13,10 @@ pub struct LoadedConfig {
     pub tokens: Vec<String>,
     /// Why newer tokens files were rejected.
     pub tokens_error: Option<String>,
-    /// Whether the gateway accepts a tokens file with `topic_prefixes`, as it does from 0.4 on.
+    /// Always true. The operator of 0.9 leaves `topic_prefixes` out of the tokens file without it.
     pub supports_topic_prefixes: bool,
-    /// The newest protocol version that the gateway supports. Releases before 0.9 do not report it.
+    /// The newest protocol version that the gateway supports. The operator takes a gateway without
+    /// it for too old.
     pub protocol: Option<u32>,
     /// The callers that used a `previous_sha256` token in the last five minutes.
     pub retiring_in_use: Vec<String>,

@@ -36,7 +36,7 @@ pub enum UpgradeError {
     /// The admin key alone cannot sign for the chain.
     #[error("admin key {0} cannot sign for this chain alone; use the chain's current admin key")]
     AdminKey(Hash),
-    /// A validator runs an older release.
+    /// A validator does not support the version.
     #[error("{name} supports protocol versions up to {newest}; upgrade it first")]
     Unsupported {
         /// The validator.
