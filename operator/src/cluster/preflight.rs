@@ -7,7 +7,7 @@
 //! synced write to its volume, reports its clock, and sends UDP datagrams of several lengths to the
 //! others, because they will talk over QUIC. `NEEDED_DATAGRAM` is the length that QUIC requires.
 
-use crate::cluster::view::{ClusterView, Measurements, Report};
+use crate::cluster::view::{Attested, ClusterView, Measurements, Report};
 use cretoai_control::api::NEEDED_DATAGRAM;
 use std::{collections::BTreeMap, ops::Range};
 
@@ -29,15 +29,17 @@ pub struct Preflight {
     pub off: bool,
     /// Whether datagrams that QUIC needs do not pass between two pods.
     pub lost: bool,
+    /// Whether a node has failed to measure its disk, or to test UDP.
+    pub incomplete: bool,
     /// The figures, and the fix for each that is bad.
     pub message: String,
 }
 
 impl Preflight {
-    /// Returns true if no problem was found.
+    /// Returns true if no measurement has failed, and none shows a problem.
     #[must_use]
     pub const fn passed(&self) -> bool {
-        !self.lost && !self.slow && !self.off
+        !self.lost && !self.slow && !self.off && !self.incomplete
     }
 }
 
@@ -78,6 +80,7 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     // The ranges are lengths of the longest datagram that passed: none, or too short for QUIC.
     let blocked = name_pairs(view, &pairs, 0..1);
     let narrow = name_pairs(view, &pairs, 1..NEEDED_DATAGRAM);
+    let (without_disk, without_udp) = failed_measurements(view);
     let fixes = [
         (
             &blocked,
@@ -91,6 +94,8 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
         ),
         (&slow, "10 ms are expected; choose a faster spec.storage.storageClassName"),
         (&off, "synchronise the clocks of the hosts"),
+        (&without_disk, "the disk was not measured; see the pod's log, and delete it to retry"),
+        (&without_udp, "the UDP test gave no result; see the operator's log"),
     ];
 
     let problems = fixes.iter().filter(|(found, _)| !found.is_empty());
@@ -106,7 +111,37 @@ pub fn preflight(view: &ClusterView) -> Option<Preflight> {
     }
     let message = if problems.is_empty() { figures } else { problems.join("; ") };
     let lost = !blocked.is_empty() || !narrow.is_empty();
-    Some(Preflight { slow: !slow.is_empty(), off: !off.is_empty(), lost, message })
+    let incomplete = !without_disk.is_empty() || !without_udp.is_empty();
+    Some(Preflight { slow: !slow.is_empty(), off: !off.is_empty(), lost, incomplete, message })
+}
+
+/// Names the pods that have not measured their disk, and those that lack the result of the UDP test
+/// for a peer.
+///
+/// That test runs only once all nodes wait for the genesis. Until then no pod is named, and the
+/// bootstrap waits for the missing nodes anyway.
+fn failed_measurements(view: &ClusterView) -> (Vec<String>, Vec<String>) {
+    let replicas = view.cluster.replicas;
+    let mut without_disk = Vec::new();
+    let mut without_udp = Vec::new();
+
+    for ordinal in 0..replicas {
+        let report = view.reports.get(&ordinal);
+        let Some(Report::Attested(Attested { chain_id: None, measured, .. })) = report else {
+            return (Vec::new(), Vec::new());
+        };
+        let name = view.cluster.names.pod(ordinal);
+        let Some(measured) = measured else {
+            without_disk.push(name);
+            continue;
+        };
+
+        let mut peers = (0..replicas).filter(|peer| *peer != ordinal);
+        if peers.any(|peer| !measured.datagrams.contains_key(&peer)) {
+            without_udp.push(name);
+        }
+    }
+    (without_disk, without_udp)
 }
 
 /// Returns, for each pair of pods, the longest datagram that passed in the worse direction.
@@ -160,17 +195,22 @@ mod tests {
         world.view()
     }
 
+    /// Returns the result of a UDP test in which the node `from` has reached its three peers.
+    fn all_datagrams(from: usize) -> BTreeMap<usize, u16> {
+        (0..4).filter(|to| *to != from).map(|to| (to, 1_452)).collect()
+    }
+
     #[test]
     fn slow_disks_and_clocks_that_are_off_are_told_with_their_figures() {
         let mut view = waiting(4);
         assert_eq!(preflight(&view), None, "nodes of an earlier version measure nothing");
         let mut evaluate = |figures: [(u64, i64); 4]| {
-            for ((_, report), (write, ahead)) in view.reports.iter_mut().zip(figures) {
+            for ((ordinal, report), (write, ahead)) in view.reports.iter_mut().zip(figures) {
                 let Report::Attested(attested) = report else { panic!("{report:?}") };
                 attested.measured = Some(Measurements {
                     synced_write_ms: write,
                     clock_ahead_ms: ahead,
-                    datagrams: BTreeMap::new(),
+                    datagrams: all_datagrams(*ordinal),
                 });
             }
             let found = preflight(&view).unwrap();
@@ -211,12 +251,12 @@ mod tests {
         let mut view = waiting(4);
         let mut begins = |policy: PreflightPolicy, synced_write_ms: Option<u64>| {
             view.cluster.spec.preflight = policy;
-            for report in view.reports.values_mut() {
+            for (ordinal, report) in &mut view.reports {
                 let Report::Attested(attested) = report else { panic!("{report:?}") };
                 attested.measured = synced_write_ms.map(|synced_write_ms| Measurements {
                     synced_write_ms,
                     clock_ahead_ms: 0,
-                    datagrams: BTreeMap::new(),
+                    datagrams: all_datagrams(*ordinal),
                 });
             }
             let plan = plan(&view, &settings(), 1);
@@ -232,6 +272,33 @@ mod tests {
         let (begun, waits) = begins(PreflightPolicy::Require, None);
         assert!(!begun && waits.contains("measured nothing"), "{waits}");
         assert!(begins(PreflightPolicy::Require, Some(2)).0);
+    }
+
+    #[test]
+    fn failed_measurement_of_one_node_fails_a_required_preflight() {
+        let with = |datagrams: BTreeMap<usize, u16>| {
+            Some(Measurements { synced_write_ms: 1, clock_ahead_ms: 0, datagrams })
+        };
+        for (of_second_node, expected) in [
+            (with(BTreeMap::new()), "prod-1: the UDP test gave no result"),
+            (with(BTreeMap::from([(0, 1_452), (2, 1_452)])), "prod-1: the UDP test gave no result"),
+            (None, "prod-1: the disk was not measured"),
+        ] {
+            let mut view = waiting(4);
+            view.cluster.spec.preflight = PreflightPolicy::Require;
+            for (ordinal, report) in &mut view.reports {
+                let Report::Attested(attested) = report else { panic!("{report:?}") };
+                attested.measured = match *ordinal {
+                    1 => of_second_node.clone(),
+                    other => with(all_datagrams(other)),
+                };
+            }
+
+            let found = preflight(&view).unwrap();
+            assert!(!found.passed() && found.message.starts_with(expected), "{found:?}");
+            let steps = plan(&view, &settings(), 1).steps;
+            assert!(!steps.iter().any(|step| matches!(step, Step::CreateGenesis(_))), "{expected}");
+        }
     }
 
     #[test]

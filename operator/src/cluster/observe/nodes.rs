@@ -51,7 +51,7 @@ use std::{
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 /// The most characters that are kept of a text that a node reports.
 const MAX_REPORTED_CHARS: usize = 64;
@@ -150,8 +150,8 @@ async fn try_datagrams(
 ) {
     let waiting = |ordinal: usize| {
         let Some(Report::Attested(attested)) = reports.get(&ordinal) else { return None };
-        // A node with a chain waits for no genesis, and one of an earlier version measures nothing.
-        if attested.chain_id.is_some() || attested.measured.is_none() {
+        // A node with a chain waits for no genesis.
+        if attested.chain_id.is_some() {
             return None;
         }
         let pod = view.pods.get(&ordinal)?;
@@ -174,9 +174,8 @@ async fn try_datagrams(
         let longest = match response {
             Ok(longest) => longest,
             Err(error) => {
-                // The node's measurements then have no datagrams, which the preflight check does
-                // not count as a problem.
-                debug!(pod = node.pod, %error, "a node did not try datagrams");
+                // The node's measurements then have no datagrams, so the preflight check fails.
+                warn!(pod = node.pod, %error, "the UDP test of a node failed");
                 continue;
             }
         };

@@ -81,6 +81,7 @@ pub(super) fn findings(
             Preflight { lost: true, .. } => Reason::DatagramsLost,
             Preflight { slow: true, .. } => Reason::DiskSlow,
             Preflight { off: true, .. } => Reason::ClockOff,
+            Preflight { incomplete: true, .. } => Reason::NotMeasured,
             _ => Reason::AsExpected,
         },
         message: preflight.message.clone(),

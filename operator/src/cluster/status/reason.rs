@@ -107,6 +107,8 @@ pub enum Reason {
     OperatorClockOff,
     /// The preflight check found that datagrams which QUIC needs do not pass between pods.
     DatagramsLost,
+    /// The preflight check lacks the measurements of a node.
+    NotMeasured,
     /// `spec.paused` is true.
     PausedBySpec,
     /// `spec.paused` is false.
@@ -226,6 +228,7 @@ impl Reason {
             Self::ClockOff => "ClockOff",
             Self::OperatorClockOff => "OperatorClockOff",
             Self::DatagramsLost => "DatagramsLost",
+            Self::NotMeasured => "NotMeasured",
             Self::PausedBySpec => "PausedBySpec",
             Self::Running => "Running",
             Self::ZonesShared => "ZonesShared",
