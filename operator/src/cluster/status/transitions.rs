@@ -15,7 +15,8 @@ const WARNING: bool = true;
 const NORMAL: bool = false;
 
 /// The reasons that are published when they first appear in their condition, with the Event's type.
-const ANNOUNCED_REASONS: [(&str, Reason, bool); 15] = [
+const ANNOUNCED_REASONS: [(&str, Reason, bool); 16] = [
+    (condition::QUORUM, Reason::ChainDivided, WARNING),
     (condition::HOSTS, Reason::HostLost, WARNING),
     (condition::EARLIER_LEDGER, Reason::LedgerFound, WARNING),
     (condition::CONFIG_WARNING, Reason::SpecNotOwned, WARNING),
@@ -102,16 +103,18 @@ fn quorum_change(before: &CretoClusterStatus, after: &CretoClusterStatus) -> Opt
     let old = find(&before.conditions, condition::QUORUM);
     let new = find(&after.conditions, condition::QUORUM)?;
 
-    // An Unknown quorum is no loss, and neither is a chain that is not bootstrapped yet.
-    let is_lost = new.status == "False" && new.reason == Reason::QuorumLost.as_str();
-    // The empty string stands for a previous status without this condition.
-    match (old.map_or("", |old| old.status.as_str()), new.status.as_str()) {
-        ("True" | "Unknown", _) if is_lost => {
-            Some(observed("QuorumLost", new.message.clone(), WARNING))
-        }
-        ("False" | "", "True") => Some(observed("QuorumAvailable", new.message.clone(), NORMAL)),
-        _ => None,
+    let was_available = old.is_some_and(|old| old.status == "True");
+    if new.status == "True" && !was_available {
+        return Some(observed("QuorumAvailable", new.message.clone(), NORMAL));
     }
+
+    // An Unknown quorum is no proven loss, and neither is NotConnected, so a loss after either is
+    // news. With any other False condition, the loss is known already, or the pods are only
+    // starting: after the bootstrap or after hibernation.
+    let is_news =
+        old.is_some_and(|old| old.status != "False" || old.reason == Reason::NotConnected.as_str());
+    let is_lost = new.status == "False" && new.reason == Reason::QuorumLost.as_str();
+    (is_lost && is_news).then(|| observed("QuorumLost", new.message.clone(), WARNING))
 }
 
 /// Returns an Event for an error that no retry fixes, when Degraded first reports it.
@@ -164,4 +167,48 @@ fn adoption(
         identity.cluster_uid
     );
     Some(Notice { reason: "ChainAdopted", action: "Adopt", note, warning: false, related: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::status::set;
+    use k8s_openapi::jiff::Timestamp;
+
+    fn with_quorum((value, reason): (&str, &str)) -> CretoClusterStatus {
+        let mut status = CretoClusterStatus::default();
+        let finding = Some((value, reason, String::new()));
+        set(&mut status, condition::QUORUM, finding, Timestamp::UNIX_EPOCH);
+        status
+    }
+
+    #[test]
+    fn loss_and_return_of_the_quorum_are_published_after_any_state_of_doubt() {
+        let available = ("True", "QuorumParticipates");
+        let lost = ("False", "QuorumLost");
+        let not_connected = ("False", "NotConnected");
+        let unreachable = ("Unknown", "NodesUnreachable");
+        let divided = ("Unknown", "ChainDivided");
+
+        for (before, after, expected) in [
+            (available, lost, Some("QuorumLost")),
+            (unreachable, lost, Some("QuorumLost")),
+            (not_connected, lost, Some("QuorumLost")),
+            (lost, available, Some("QuorumAvailable")),
+            (unreachable, available, Some("QuorumAvailable")),
+            (not_connected, available, Some("QuorumAvailable")),
+            (available, divided, Some("ChainDivided")),
+            (available, available, None),
+            (lost, lost, None),
+            (divided, divided, None),
+            (available, unreachable, None),
+            (available, not_connected, None),
+            (("False", "NotBorn"), lost, None),
+            (("False", "Hibernated"), lost, None),
+        ] {
+            let notices = transitions("uid-1", &with_quorum(before), &with_quorum(after), None);
+            let reasons: Vec<&str> = notices.iter().map(|notice| notice.reason).collect();
+            assert_eq!(reasons, Vec::from_iter(expected), "from {before:?} to {after:?}");
+        }
+    }
 }

@@ -107,7 +107,10 @@ fn quorum_follows_the_nodes_under_any_mix_of_absences_explored() {
                         ("False", "False"),
                         "{context}"
                     );
-                    let is_news = is(&status, condition::QUORUM).0 != "False";
+                    let (old_value, old_reason, _) = is(&status, condition::QUORUM);
+                    let is_now_proven = old_reason == "NotConnected"
+                        && is(&next, condition::QUORUM).1 == "QuorumLost";
+                    let is_news = old_value != "False" || is_now_proven;
                     assert_eq!(has_loss_event(&status, &next), is_news, "{context}");
                 }
                 status = next;
