@@ -985,6 +985,39 @@ async fn forced_recovery_file_keeps_the_old_one_and_warns_of_a_weak_passphrase()
 }
 
 #[tokio::test]
+async fn restore_refuses_a_waiting_cluster_whose_manifest_has_a_restore_request() {
+    let world = World::new(None, |parts| {
+        let destination = json!({ "s3": { "bucket": "chains" } });
+        parts["cluster"]["spec"]["backup"] = json!({ "destination": destination });
+    })
+    .await;
+    let passphrase = [("CRETO_RECOVERY_PASSPHRASE", "x")];
+    let saved = world.run_with(&["recovery-file", "prod"], &passphrase).await;
+    assert!(saved.status.success(), "{saved:?}");
+    let file = format!("--recovery-file={}/prod.recovery.age", world.directory.path().display());
+
+    let manifest = json!({ "spec": { "bootstrap": { "recovery": { "id": "monday" } } } });
+    let by_client =
+        json!({ "kubectl.kubernetes.io/last-applied-configuration": manifest.to_string() });
+    let fields = json!({ "f:spec": { "f:bootstrap": {} } });
+    let on_server = json!([{ "manager": "flux", "operation": "Apply", "fieldsV1": fields }]);
+    for (field, value) in [("annotations", by_client), ("managedFields", on_server)] {
+        let waiting = World::new(None, |parts| {
+            *parts = world.server.parts.clone();
+            parts["cluster"]["status"] = Value::Null;
+            parts["cluster"]["metadata"][field] = value;
+        })
+        .await;
+
+        let output = waiting.run_with(&["restore", &file], &passphrase).await;
+
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(printed.contains("the manifest of prod has spec.bootstrap"), "{field}: {printed}");
+        assert_eq!(waiting.writes(), []);
+    }
+}
+
+#[tokio::test]
 async fn check_fails_unless_there_is_nothing_to_do() {
     let busy = World::new(None, |parts| parts["clusters"] = json!([parts["cluster"]])).await;
     for arguments in [["status", "prod", "--check"], ["status", "-A", "--check"]] {

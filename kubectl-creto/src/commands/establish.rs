@@ -10,6 +10,7 @@ use crate::{
     access::{Scope, limited},
     error::Error,
     recovery_file::failed,
+    snapshot::LAST_APPLIED,
 };
 use cretoai_crds::{
     CretoCluster,
@@ -27,13 +28,25 @@ use std::time::Duration;
 const ATTEMPTS: usize = 120;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Returns true if the applied manifest of `cluster` sets `spec.bootstrap`. Its next apply would
+/// then overwrite the request of a restore.
+pub(super) fn manifest_has_request(cluster: &CretoCluster) -> bool {
+    let is_applied_on_server = cluster.managed_fields().iter().any(|entry| {
+        entry.operation.as_deref() == Some("Apply") && owns(entry, "/f:spec/f:bootstrap")
+    });
+
+    // A client-side apply, which is Argo CD's default, keeps its manifest in an annotation.
+    let applied = cluster.annotations().get(LAST_APPLIED);
+    let applied = applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let is_applied_by_client =
+        applied.is_some_and(|manifest| manifest["spec"]["bootstrap"].is_object());
+    is_applied_on_server || is_applied_by_client
+}
+
 /// Fails if `live` already has a genesis, or if its manifest sets `spec.bootstrap` itself.
 pub(super) async fn check_waiting(scope: &Scope, live: &CretoCluster) -> Result<(), Error> {
     let name = live.name_any();
-    let is_foreign_request = |entry: &ManagedFieldsEntry| {
-        entry.operation.as_deref() == Some("Apply") && owns(entry, "/f:spec/f:bootstrap")
-    };
-    if live.managed_fields().iter().any(is_foreign_request) {
+    if manifest_has_request(live) {
         return Err(failed(format!("the manifest of {name} has spec.bootstrap; remove it there")));
     }
 

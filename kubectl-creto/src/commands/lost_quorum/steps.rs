@@ -26,20 +26,19 @@ use super::{
 };
 use crate::{
     commands::{
-        establish::request,
+        establish::{manifest_has_request, request},
         readiness::{is_ready, may_remove_request, show_progress},
         restore::latest_of,
     },
     error::Error,
     recovery_file::failed,
-    snapshot::{LAST_APPLIED, Snapshot},
+    snapshot::Snapshot,
     status::condition,
     survivors::has_quorum_of_keys,
 };
 use cretoai_crds::{
     Bootstrap, CretoCluster, CretoClusterStatus,
     conditions::kind,
-    ownership::owns,
     replacement::{ANNOTATION, Replacement},
 };
 use kube::ResourceExt;
@@ -404,14 +403,6 @@ fn fence_patch(cluster: &CretoCluster, fenced: &Replacement) -> Value {
 fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
     let name = cluster.name_any();
     let spec = &cluster.spec;
-    let is_in_manifest = cluster.managed_fields().iter().any(|entry| {
-        entry.operation.as_deref() == Some("Apply") && owns(entry, "/f:spec/f:bootstrap")
-    });
-    // A client-side apply, which is Argo CD's default, keeps its manifest in an annotation.
-    let applied = cluster.annotations().get(LAST_APPLIED);
-    let applied = applied.and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
-    let is_in_manifest =
-        is_in_manifest || applied.is_some_and(|manifest| manifest["spec"]["bootstrap"].is_object());
 
     let blocker = if spec.backup.is_none() {
         return Err(Error::NoDestination(name));
@@ -419,7 +410,7 @@ fn check_replaceable(cluster: &CretoCluster) -> Result<(), Error> {
         "has validators elsewhere, which cannot be fenced from here; restore under another name"
     } else if spec.paused || spec.hibernate {
         "is paused or hibernates; set spec.paused and spec.hibernate to false"
-    } else if is_in_manifest {
+    } else if manifest_has_request(cluster) {
         "has spec.bootstrap in its manifest, which would undo this restore; remove it there"
     } else {
         return Ok(());
