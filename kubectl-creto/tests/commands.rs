@@ -270,6 +270,10 @@ async fn respond(
             let items = [server.pods(), vec![other.clone()]].concat();
             return Json(json!({ "metadata": {}, "items": items })).into_response();
         }
+        if let Some(pages) = server.parts.get("eventPages").filter(|_| path.ends_with("/events")) {
+            let index = usize::from(uri.to_string().contains("continue=second"));
+            return Json(pages[index].clone()).into_response();
+        }
         let found = server.read(path, accept);
         return found.unwrap_or_else(|| error_response(StatusCode::NOT_FOUND, "not found"));
     }
@@ -515,9 +519,8 @@ async fn the_logs_of_a_pod_that_does_not_exist_are_refused() {
     assert!(printed.contains("prod-9"), "{printed}");
 }
 
-#[tokio::test]
-async fn a_report_has_everything_but_secrets() {
-    let world = whole().await;
+/// Writes a support bundle. Returns the names of its files, and their joined contents.
+async fn support_bundle(world: &World) -> (String, String) {
     world.done(&["report", "prod", "--file", "report.tar.gz"]).await;
     let path: PathBuf = world.directory.path().join("report.tar.gz");
     let file = flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap());
@@ -527,6 +530,30 @@ async fn a_report_has_everything_but_secrets() {
         names += &format!("{}\n", entry.path().unwrap().display());
         entry.read_to_string(&mut all).unwrap();
     }
+    (names, all)
+}
+
+#[tokio::test]
+async fn report_has_the_events_of_all_pages_and_none_of_another_cluster() {
+    let event = |pod: &str| {
+        let object = json!({ "kind": "Pod", "name": pod });
+        json!({ "metadata": {}, "involvedObject": object, "reason": "Killing" })
+    };
+    let pages = json!([
+        { "metadata": { "continue": "second" }, "items": [event("prod-0"), event("prod-eu-0")] },
+        { "metadata": {}, "items": [event("prod-1")] },
+    ]);
+    let world = World::new(None, |parts| parts["eventPages"] = pages).await;
+
+    let (_, all) = support_bundle(&world).await;
+
+    assert!(all.contains("Pod/prod-0") && all.contains("Pod/prod-1"), "{all}");
+    assert!(!all.contains("prod-eu"), "{all}");
+}
+
+#[tokio::test]
+async fn a_report_has_everything_but_secrets() {
+    let (names, all) = support_bundle(&whole().await).await;
     for part in ["status.txt", "logs/prod-0.log", "nodes/prod-3.metrics", "resources/secrets.json"]
     {
         assert!(names.contains(part), "{part} is missing: {names}");

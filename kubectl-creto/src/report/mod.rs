@@ -7,6 +7,7 @@
 //! in a pod of the cluster's StatefulSet, and not a Kubernetes Node. `ABOUT` lists the bundle's
 //! files.
 
+mod events;
 mod redact;
 
 use crate::{
@@ -19,13 +20,14 @@ use crate::{
 };
 use cretoai_control::files::open_private;
 use cretoai_crds::CretoClusterSpec;
+use events::ClusterObjects;
 use flate2::{Compression, write::GzEncoder};
 use futures::future::join_all;
 use k8s_openapi::{
     api::{
-        apps::v1::{Deployment, StatefulSet},
+        apps::v1::{Deployment, ReplicaSet, StatefulSet},
         batch::v1::{CronJob, Job},
-        core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, Secret, Service},
+        core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service},
         networking::v1::NetworkPolicy,
         policy::v1::PodDisruptionBudget,
     },
@@ -45,8 +47,6 @@ use std::{
 
 /// The newest lines of each log that are taken along.
 const MAX_LOG_LINES: i64 = 20_000;
-/// The most Events of the namespace that are requested.
-const MAX_EVENTS: u32 = 5_000;
 /// The port on which a node serves its metrics.
 const METRICS_PORT: u16 = 9090;
 /// The most bytes of one file. A longer file loses its beginning.
@@ -123,8 +123,8 @@ pub async fn write(scope: &Scope, args: &Report, snapshot: &Snapshot) -> Result<
     let colour = false;
     bundle.text("status.txt", &page(&status_report, snapshot.now, colour));
     bundle.text("status.json", &serde_json::to_string_pretty(&status_report)?);
-    resources(scope, snapshot, &mut bundle).await?;
-    events(scope, &args.name, &mut bundle).await?;
+    let objects = resources(scope, snapshot, &mut bundle).await?;
+    events::add(scope, &objects, &mut bundle).await;
     nodes(scope, snapshot, &mut bundle).await;
     if let Ok(operator) = &snapshot.operator {
         of_operator(scope, operator, &mut bundle).await?;
@@ -153,11 +153,18 @@ The values of Secrets were never asked for. Anything that looks like a secret in
 other texts was replaced by [removed]. This archive contains no payloads.
 ";
 
-/// Adds the CretoCluster, its backups, and everything that carries the cluster's label.
-async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> Result<(), Error> {
+/// Adds the CretoCluster, its backups, and everything that carries the cluster's label. Returns
+/// which objects those are.
+async fn resources(
+    scope: &Scope,
+    snapshot: &Snapshot,
+    bundle: &mut Bundle,
+) -> Result<ClusterObjects, Error> {
+    let mut found = ClusterObjects::new(snapshot.cluster.name_any());
     bundle.objects("cretocluster", vec![serde_json::to_value(&snapshot.cluster)?])?;
     let backups = snapshot.backups.clone();
     if let Some(backups) = bundle.read("CretoBackups", backups) {
+        found.extend("CretoBackup", backups.iter().map(ResourceExt::name_any));
         let backups = backups.iter().map(serde_json::to_value).collect::<Result<_, _>>()?;
         bundle.objects("cretobackups", backups)?;
     }
@@ -168,6 +175,7 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
         ApiResource::erase::<Pod>(&()),
         ApiResource::erase::<StatefulSet>(&()),
         ApiResource::erase::<Deployment>(&()),
+        ApiResource::erase::<ReplicaSet>(&()),
         ApiResource::erase::<Service>(&()),
         ApiResource::erase::<ConfigMap>(&()),
         ApiResource::erase::<PersistentVolumeClaim>(&()),
@@ -186,12 +194,14 @@ async fn resources(scope: &Scope, snapshot: &Snapshot, bundle: &mut Bundle) -> R
     let listed = join_all(listed).await;
     for (kind, listed) in kinds.iter().zip(listed) {
         if let Some(list) = bundle.read(&kind.plural, listed) {
+            found.extend(&kind.kind, list.items.iter().map(ResourceExt::name_any));
             let objects = list.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?;
             bundle.objects(&kind.plural, objects)?;
         }
     }
 
-    secret_names(scope, snapshot, bundle).await
+    secret_names(scope, snapshot, bundle).await?;
+    Ok(found)
 }
 
 /// Adds the names of the Secrets that carry the cluster's label, or that its spec names.
@@ -238,49 +248,6 @@ fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     let images = spec.pod_template.image_pull_secrets.iter().map(|name| Some(name.as_str()));
     let named = [tls, tokens, bucket, backups].into_iter().chain(images);
     named.filter(Option::is_some).collect()
-}
-
-/// Adds the Events about the cluster `name`, oldest first.
-async fn events(scope: &Scope, name: &str, bundle: &mut Bundle) -> Result<(), Error> {
-    let api = scope.api::<Event>();
-    let everything = ListParams::default().limit(MAX_EVENTS);
-    let events = limited("listing Events", api.list(&everything)).await;
-    let Some(events) = bundle.read("Events", events) else { return Ok(()) };
-
-    // The cluster's objects are named `NAME-...`, and its volume claims `data-NAME-...`.
-    let prefix = format!("{name}-");
-    let concerns_cluster = |event: &Event| {
-        let object = event.involved_object.name.as_deref().unwrap_or_default();
-        object == name
-            || object.starts_with(&prefix)
-            || object.starts_with(&format!("data-{prefix}"))
-    };
-    let mut lines: Vec<(Option<Timestamp>, String)> =
-        events.items.iter().filter(|event| concerns_cluster(event)).map(event_line).collect();
-    lines.sort();
-    let lines: Vec<String> = lines.into_iter().map(|(_, line)| line).collect();
-    bundle.text("events.txt", &lines.join("\n"));
-    Ok(())
-}
-
-/// Returns the time by which an Event is sorted, and its line.
-fn event_line(event: &Event) -> (Option<Timestamp>, String) {
-    let last = event.last_timestamp.as_ref().map(|time| time.0);
-    let at = last.or_else(|| event.event_time.as_ref().map(|time| time.0));
-    let at = at.or_else(|| event.metadata.creation_timestamp.as_ref().map(|time| time.0));
-    let text = |text: &Option<String>| text.clone().unwrap_or_default();
-    let object = &event.involved_object;
-    let line = format!(
-        "{}  {:<7}  {}/{}  {}  {} (x{})",
-        at.map_or_else(|| "-".to_owned(), |at| at.to_string()),
-        text(&event.type_),
-        text(&object.kind),
-        text(&object.name),
-        text(&event.reason),
-        text(&event.message),
-        event.count.unwrap_or(1),
-    );
-    (at, line)
 }
 
 /// Adds each node's log, metrics and status.
