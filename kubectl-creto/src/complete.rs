@@ -4,15 +4,16 @@
 //! follows the protocol of the Cobra library: a line per candidate, then one with a directive.
 //!
 //! A verb is a subcommand, such as `status`. `typed` walks clap's definition of the command line to
-//! find out what the last word can be. Verbs, flags and fixed values come from that definition, and
-//! `names` looks up the rest in the kubeconfig or at the API server.
+//! find out what the last word can be. That definition gives the verbs, flags and fixed values, and
+//! says which arguments are paths. `names` looks up the rest in the kubeconfig or at the API
+//! server.
 
 use crate::{
     access::{Access, Scope},
     error::Error,
     snapshot::CLUSTER,
 };
-use clap::{Arg, Command};
+use clap::{Arg, Command, ValueHint};
 use cretoai_crds::{CretoBackup, CretoCluster};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::{Api, ResourceExt, api::ListParams, config::Kubeconfig};
@@ -32,6 +33,8 @@ enum Completion {
     Words(Vec<(String, String)>),
     /// The value of the argument with this id.
     Value(String),
+    /// A file or a directory, which the shell completes.
+    Path,
 }
 
 /// The words that were typed so far.
@@ -67,7 +70,7 @@ fn describe(text: Option<&clap::builder::StyledStr>) -> String {
 /// Assumes that `root` was built, so that clap has copied the global flags to each verb.
 fn typed(root: &Command, words: &[String]) -> CommandLine {
     let mut typed = CommandLine::default();
-    // The root command, and then the verb once it has been typed.
+    // The root command, and then the verbs that have been typed, such as `erase` and `plan`.
     let mut levels = vec![root];
     let mut positional_count = 0;
     // An option whose value is the next word.
@@ -75,7 +78,7 @@ fn typed(root: &Command, words: &[String]) -> CommandLine {
     let Some((last, before)) = words.split_last() else { return typed };
 
     for word in before {
-        let has_verb = levels.len() > 1;
+        let command = levels.last().copied().unwrap_or(root);
         if let Some(argument) = pending_option.take() {
             typed.options.insert(argument.get_id().to_string(), word.clone());
         } else if word.starts_with('-') {
@@ -92,34 +95,40 @@ fn typed(root: &Command, words: &[String]) -> CommandLine {
                 }
                 _ => {}
             }
-        } else if !has_verb && let Some(verb) = root.find_subcommand(word) {
+        } else if let Some(verb) = command.find_subcommand(word) {
             levels.push(verb);
         } else {
             positional_count += 1;
         }
     }
 
+    let command = levels.last().copied().unwrap_or(root);
     typed.completion = Some(if let Some(option) = pending_option {
-        complete_option_value(option)
+        complete_value(option)
     } else if last.starts_with('-') {
         complete_flag(&levels)
-    } else if let [_, verb] = levels.as_slice() {
-        complete_positional(verb, positional_count)
+    } else if command.has_subcommands() {
+        complete_verb(command)
     } else {
-        complete_verb(root)
+        complete_positional(command, positional_count)
     });
     typed
 }
 
-/// Offers the fixed values of an option. Any other value has to be looked up.
-fn complete_option_value(option: &Arg) -> Completion {
-    let values = option.get_possible_values();
+/// Offers paths, or the fixed values of an argument. Any other value has to be looked up.
+fn complete_value(argument: &Arg) -> Completion {
+    // clap gives this hint to every argument of the type `PathBuf`.
+    if argument.get_value_hint() == ValueHint::AnyPath {
+        return Completion::Path;
+    }
+
+    let values = argument.get_possible_values();
     let words: Vec<(String, String)> = values
         .iter()
         .map(|value| (value.get_name().to_owned(), describe(value.get_help())))
         .collect();
     if words.is_empty() {
-        Completion::Value(option.get_id().to_string())
+        Completion::Value(argument.get_id().to_string())
     } else {
         Completion::Words(words)
     }
@@ -140,36 +149,33 @@ fn complete_positional(verb: &Command, index: usize) -> Completion {
     let takes_list =
         |argument: &&&Arg| argument.get_num_args().is_some_and(|count| count.max_values() > 1);
     match positionals.get(index).or_else(|| positionals.last().filter(takes_list)) {
-        Some(argument) => Completion::Value(argument.get_id().to_string()),
+        Some(argument) => complete_value(argument),
         None => Completion::Words(Vec::new()),
     }
 }
 
-/// Offers the verbs that are not hidden.
-fn complete_verb(root: &Command) -> Completion {
-    let verbs = root.get_subcommands().filter(|verb| !verb.is_hide_set());
+/// Offers the verbs of `command` that are not hidden.
+fn complete_verb(command: &Command) -> Completion {
+    let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set());
     let verbs = verbs.map(|verb| (verb.get_name().to_owned(), describe(verb.get_about())));
     Completion::Words(verbs.collect())
 }
 
-/// Returns the names that an argument can have, or `None` if it is a file.
+/// Returns the names that an argument can have.
 ///
 /// `argument` is clap's id, which is the name of the field in the struct of the command.
-async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, Error> {
+async fn names(access: &Access, argument: &str) -> Result<Vec<String>, Error> {
     if argument == "context" {
         let file = match &access.kubeconfig {
             Some(path) => Kubeconfig::read_from(path),
             None => Kubeconfig::read(),
         };
         let file = file.map_err(|error| Error::Access(error.to_string()))?;
-        return Ok(Some(file.contexts.into_iter().map(|context| context.name).collect()));
-    }
-    if matches!(argument, "kubeconfig" | "file" | "directory" | "genesis") {
-        return Ok(None);
+        return Ok(file.contexts.into_iter().map(|context| context.name).collect());
     }
 
     let scope = access.connect().await?;
-    Ok(Some(match argument {
+    Ok(match argument {
         "name" | "cluster" | "like" => list_names::<CretoCluster>(&scope, "").await?,
         "pod" | "pods" => {
             list_names::<Pod>(&scope, &format!("{CLUSTER},app.kubernetes.io/name=cretoai-node"))
@@ -183,7 +189,7 @@ async fn names(access: &Access, argument: &str) -> Result<Option<Vec<String>>, E
             all.items.iter().map(ResourceExt::name_any).collect()
         }
         _ => Vec::new(),
-    }))
+    })
 }
 
 async fn list_names<K>(scope: &Scope, labels: &str) -> Result<Vec<String>, Error>
@@ -207,6 +213,7 @@ pub async fn respond(mut root: Command, words: &[String]) -> String {
     let offered = match typed.completion {
         None => Vec::new(),
         Some(Completion::Words(words)) => words,
+        Some(Completion::Path) => return format!("{FILES}\n"),
         Some(Completion::Value(argument)) => {
             let value = |name: &str| typed.options.get(name).cloned();
             let access = Access {
@@ -218,10 +225,7 @@ pub async fn respond(mut root: Command, words: &[String]) -> String {
             };
             let names = tokio::time::timeout(TIMEOUT, names(&access, &argument)).await;
             match names {
-                Ok(Ok(None)) => return format!("{FILES}\n"),
-                Ok(Ok(Some(names))) => {
-                    names.into_iter().map(|name| (name, String::new())).collect()
-                }
+                Ok(Ok(names)) => names.into_iter().map(|name| (name, String::new())).collect(),
                 Ok(Err(_)) | Err(_) => Vec::new(),
             }
         }
@@ -259,7 +263,7 @@ mod tests {
         assert_eq!(completion("logs prod ").0, value("pods"));
         assert_eq!(completion("logs prod prod-1 ").0, value("pods"));
         assert_eq!(completion("logs -f prod --since 5m prod-").0, value("pods"));
-        assert_eq!(completion("report --file ").0, value("file"));
+        assert_eq!(completion("report --file ").0, Completion::Path);
         assert_eq!(completion("--context ").0, value("context"));
         let formats = ["human", "json"].map(|word| (word.to_owned(), String::new()));
         assert_eq!(completion("status -o ").0, Completion::Words(formats.into()));
@@ -267,6 +271,22 @@ mod tests {
         assert_eq!(next, value("name"));
         assert_eq!(options.get("namespace").unwrap(), "team");
         assert_eq!(options.get("context").unwrap(), "far");
+    }
+
+    #[test]
+    fn every_path_argument_completes_file_names() {
+        for line in [
+            "restore --recovery-file ",
+            "--kubeconfig ",
+            "verify ",
+            "verify backup --genesis ",
+            "ceremony prod ",
+            "erase plan prod --output ",
+            "erase hide prod ",
+        ] {
+            assert_eq!(completion(line).0, Completion::Path, "{line}");
+        }
+        assert_eq!(completion("erase hide ").0, value("name"));
     }
 
     #[test]
