@@ -382,6 +382,8 @@ fn needed_bytes(
     recorded_size: Option<i64>,
 ) -> Result<Option<u64>, String> {
     match inspection {
+        // `inspection.questions` is empty: only a restore from a recovery file or from a replica
+        // needs confirmations, and `Form::NewCluster` warns or refuses instead.
         Ok(inspection) => Ok(Some(inspection.bytes)),
         Err(
             error @ (BackupError::Bucket { .. }
