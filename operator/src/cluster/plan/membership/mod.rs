@@ -26,15 +26,26 @@
 //!   `Reconfiguration`, the planned step, whose `Change` is what the chain executes. A field named
 //!   `order` holds the change to submit now.
 
+mod keys;
+mod learners;
+mod pods;
+mod record;
+
+use self::{
+    keys::{admin_key_change, restart_for_new_key, rotate},
+    learners::{joining_nodes, learner_steps, may_copy_chain, sync_wait},
+    pods::{build_reconfiguration, pod_changes, progress},
+    record::record_membership,
+};
 use super::{
     byzantine, external, owners, protocol, rejoin, rotation, signatures,
-    step::{Reconfiguration, ReconfigurationKind, Removal, Step},
+    step::{Reconfiguration, ReconfigurationKind, Step},
     volumes,
 };
 use crate::{
     cluster::{
         members::{Candidate, MemberState, Participation, candidates},
-        view::{AdminKey, ClusterView, GenesisConfigMap, JoiningNode, Report},
+        view::{ClusterView, JoiningNode, Report},
     },
     nodes::Contact,
     spec::control_address,
@@ -43,13 +54,10 @@ use cretoai_crds::{Byzantine, LostVolume};
 use cretoai_roster::{
     budget::Budget,
     epoch::ProvenEpoch,
-    membership::{self, DesiredMembership, MembershipChange, PendingChanges, WaitReason},
+    membership::{MembershipChange, PendingChanges},
 };
-use cretoai_types::{Change, Member, NodeId, SignedGenesis};
+use cretoai_types::{NodeId, SignedGenesis};
 use std::{collections::BTreeMap, sync::Arc};
-
-/// How many nodes may copy the chain at a time. The validators serve no more than that.
-const MAX_LEARNERS: usize = 4;
 
 /// The progress of membership changes, for the status.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -160,23 +168,6 @@ fn replaces_suspects(view: &ClusterView) -> bool {
     view.cluster.spec.remediation.byzantine == Byzantine::Replace
 }
 
-/// Returns true if the joining node at `ordinal` may copy the chain as a learner.
-///
-/// If `spec.remediation` leaves a lost volume to a person, the validator's new volume stays empty.
-fn may_copy_chain(
-    view: &ClusterView,
-    participation: &Participation,
-    ordinal: usize,
-    node: &JoiningNode,
-) -> bool {
-    // A volume whose key was a validator's is not new: its node was offline, and has to learn that
-    // its epoch ended.
-    let has_old_volume = view.is_key_used(&node.key);
-    let is_addition_or_suspect =
-        participation.at(ordinal).is_none_or(|member| replaces_suspects(view) && member.suspected);
-    replaces_lost(view) || has_old_volume || is_addition_or_suspect
-}
-
 /// Returns the validator that joined at the start of `epoch`, if one did. Those of the genesis
 /// (epoch 0) do not count.
 fn last_joined(epoch: &ProvenEpoch) -> Option<NodeId> {
@@ -185,58 +176,6 @@ fn last_joined(epoch: &ProvenEpoch) -> Option<NodeId> {
         return None;
     }
     epoch.validators.members.iter().find(|member| member.since == number).map(|member| member.id)
-}
-
-/// Returns the changes that this cluster's pods need, and whether they come from
-/// [`first_validator`]. Their `order` is the change to submit now, and `waits` has those that
-/// cannot be submitted yet.
-fn pod_changes(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    budget: &Budget<'_>,
-    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
-) -> (PendingChanges, bool) {
-    // The chain never accepts a key twice.
-    let fresh =
-        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
-    let join_candidates = fresh.map(|(ordinal, (_, joining_node))| {
-        let status = &joining_node.status;
-        let candidate = membership::JoinCandidate {
-            key: joining_node.key.clone(),
-            epoch: status.chain_id.as_ref().map(|_| status.epoch),
-            sequence: status.sequence,
-        };
-        (*ordinal, candidate)
-    });
-
-    // `signing` is the change for which this owner is already collecting the others' signatures.
-    let signing = signatures::signing(view, epoch, budget.now_ms);
-    let first = first_validator(view, epoch, joining_nodes, replaces_lost(view), signing);
-    let is_first_validator = first.is_some();
-    let mut changes = first.unwrap_or_else(|| {
-        let desired = DesiredMembership {
-            count: view.cluster.replicas,
-            epoch: epoch.validators.epoch.0,
-            joined: last_joined(epoch),
-            joining_nodes: &join_candidates.collect(),
-            replaces: replaces_lost(view),
-            replaces_suspects: replaces_suspects(view),
-            signing,
-            // With `spec.members`, validators that are no pods here are not surplus. They belong to
-            // other owners, or are machines that `external` adds and removes.
-            is_shared: view.cluster.spec.members.is_some(),
-            expels: owners::expelled(view, epoch),
-        };
-        membership::pending_changes(budget.participation, &desired)
-    });
-
-    // `pod_count` ends before the first pod that would get somebody else's volume. The additions
-    // from there on are dropped, so that they hold up no other change.
-    let pod_count = view.pod_count();
-    changes.waits.retain(
-        |(pending, _)| !matches!(pending, MembershipChange::Add(ordinal) if *ordinal >= pod_count),
-    );
-    (changes, is_first_validator)
 }
 
 /// The inputs and the growing result, which the kinds of change share.
@@ -480,22 +419,6 @@ impl Planner<'_> {
     }
 }
 
-/// Returns the reconfiguration that replaces the admin key, if the spec asks for that.
-///
-/// The spec then already names the new key, which the chain does not know yet. The change precedes
-/// all others, because the operator cannot sign them with an unknown key.
-fn admin_key_change(view: &ClusterView, epoch: &ProvenEpoch) -> Option<Reconfiguration> {
-    let AdminKey::Present { key, .. } = &view.admin_key else { return None };
-    let is_replaced = epoch.validators.admins.holds(key);
-    (view.cluster.spec.keys.replaces_admin() && !is_replaced).then(|| Reconfiguration {
-        epoch: epoch.validators.epoch,
-        change: ReconfigurationKind::NewAdmin(key.clone()),
-        validators: validators(view, epoch),
-        description: format!("{} becomes the admin key", key.fingerprint()),
-        signed: None,
-    })
-}
-
 /// Returns true if the chain can commit, and no newer epoch has begun.
 ///
 /// No pod is replaced while a reconfiguration is pending, so one that the chain cannot execute
@@ -555,139 +478,6 @@ fn quorum_loss(view: &ClusterView, participation: &Participation) -> Option<Stri
     })
 }
 
-/// Returns the change that gives one of several owners a validator while it has none, because the
-/// owner is new or all of its validators lost their keys.
-///
-/// This operator cannot see the health of the chain. The owners who sign the reconfiguration can,
-/// and the chain executes it only while the other validators are a quorum. Signing may take days,
-/// so the change in `signing` is kept even while its node is down.
-fn first_validator(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
-    replaces: bool,
-    signing: Option<MembershipChange>,
-) -> Option<PendingChanges> {
-    if view.cluster.spec.owners().is_none() || !validators(view, epoch).is_empty() {
-        return None;
-    }
-
-    let members = &epoch.validators.members;
-    // The owner is new if no validator has the name of one of its pods. Only then is a pod added.
-    // Otherwise a pod can only replace the validator of its name.
-    let is_new = members.iter().all(|member| view.cluster.names.ordinal(&member.name).is_none());
-    let fresh =
-        joining_nodes.iter().filter(|(_, (_, joining_node))| !view.is_key_used(&joining_node.key));
-    let possible = fresh.filter_map(|(ordinal, (contact, _))| {
-        let lost = members.iter().find(|member| member.name == contact.pod);
-        let replaced = lost.map(|lost| MembershipChange::Replace(lost.id, *ordinal));
-        replaced.or_else(|| is_new.then_some(MembershipChange::Add(*ordinal)))
-    });
-    let possible: Vec<MembershipChange> = possible.collect();
-    let next = *possible.first()?;
-
-    // The change that is being signed is kept only while the spec still asks for its pod.
-    let signing = signing.filter(|pending| match pending {
-        MembershipChange::Replace(_, ordinal) => *ordinal < view.cluster.replicas,
-        MembershipChange::Add(ordinal) => is_new && *ordinal < view.cluster.replicas,
-        MembershipChange::Remove(_) => false,
-    });
-    let pending = signing.unwrap_or(next);
-
-    let wait_reason = if !possible.contains(&pending) {
-        WaitReason::NotAttested
-    } else if replaces || is_new {
-        return Some(PendingChanges { order: Some(pending), waits: Vec::new() });
-    } else {
-        WaitReason::NeedsManualReplacement
-    };
-    Some(PendingChanges { order: None, waits: vec![(pending, wait_reason)] })
-}
-
-/// Returns a wait reason if the joining node has not reached the epoch and the sequence (`head`)
-/// that this owner last knew.
-fn sync_wait(
-    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
-    epoch: &ProvenEpoch,
-    head: u64,
-    pending: MembershipChange,
-) -> Option<WaitReason> {
-    let (MembershipChange::Add(ordinal) | MembershipChange::Replace(_, ordinal)) = pending else {
-        return None;
-    };
-
-    let status = &joining_nodes.get(&ordinal)?.1.status;
-    let follows = status.chain_id.is_some()
-        && status.epoch == epoch.validators.epoch.0
-        && status.sequence >= head;
-    (!follows).then_some(WaitReason::Behind { at: status.sequence, head })
-}
-
-/// The progress of a key rotation.
-struct RotationProgress {
-    /// The reconfiguration that gives the next validator a new key, if it may have one now.
-    reconfiguration: Option<Reconfiguration>,
-    /// The sentence for the status.
-    progress: String,
-    /// Whether the rotation waits for a person.
-    blocked: bool,
-}
-
-/// Chooses the next validator that gets a new key.
-fn rotate(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    budget: &Budget<'_>,
-    due: &[NodeId],
-) -> RotationProgress {
-    let remaining =
-        format!("{} of {} keys are to be rotated", due.len(), budget.participation.ours().count());
-    let waiting = |progress, blocked| RotationProgress { reconfiguration: None, progress, blocked };
-    let id = match rotation::next(view, budget, due) {
-        Ok(Some(id)) => id,
-        Ok(None) => {
-            let members = due.iter().filter_map(|id| budget.participation.member(*id));
-            let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
-            return waiting(format!("{remaining}; missing: {}", names.join(", ")), false);
-        }
-        Err(denial) => return waiting(format!("{remaining}; {denial}"), denial.blocks()),
-    };
-
-    let key = epoch.validators.member(id).map(|member| &member.key);
-    let validators = validators(view, epoch);
-    let contact = validators.iter().find(|contact| Some(&contact.key) == key).cloned();
-    let reconfiguration = contact.map(|contact| Reconfiguration {
-        epoch: epoch.validators.epoch,
-        description: format!("{} gets its next key", contact.pod),
-        change: ReconfigurationKind::NewKey(id, contact),
-        validators,
-        signed: None,
-    });
-    let suffix = reconfiguration
-        .as_ref()
-        .map(|reconfiguration| format!("; {}", reconfiguration.description))
-        .unwrap_or_default();
-    RotationProgress { reconfiguration, progress: format!("{remaining}{suffix}"), blocked: false }
-}
-
-/// Returns the nodes that are not validators, at ordinals where the spec asks for one. Each is
-/// attested: it has proved which pod it runs in and which key it holds.
-fn joining_nodes(view: &ClusterView) -> BTreeMap<usize, (Contact, &JoiningNode)> {
-    let desired = view.reports.iter().filter(|(ordinal, _)| **ordinal < view.cluster.replicas);
-    desired
-        .filter_map(|(ordinal, report)| {
-            let Report::JoiningNode(joining_node) = report else { return None };
-            let pod = view.pods.get(ordinal).filter(|pod| !pod.terminating)?;
-            let contact = Contact {
-                pod: pod.name.clone(),
-                address: control_address(pod.ip?),
-                key: joining_node.key.clone(),
-            };
-            Some((*ordinal, (contact, joining_node.as_ref())))
-        })
-        .collect()
-}
-
 /// Returns the contacts of the validators that responded in this reconcile. In contrast,
 /// [`ClusterView::validators`] returns the ordinals of all validators, silent ones included.
 pub(crate) fn validators(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Contact> {
@@ -700,231 +490,4 @@ pub(crate) fn validators(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Contact
             Some(Contact { pod: member.name.clone(), address, key: member.key.clone() })
         })
         .collect()
-}
-
-/// Gives joining nodes the genesis, and lets them and remote learners copy the chain.
-///
-/// The validators forget a learner after a while, so they are told again in every reconcile.
-fn learner_steps<'a>(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    genesis: &Arc<SignedGenesis>,
-    joining_nodes: impl Iterator<Item = &'a (Contact, &'a JoiningNode)>,
-    now_ms: u64,
-) -> Vec<Step> {
-    let mut steps = Vec::new();
-    let mut learners = Vec::new();
-    for (contact, joining_node) in joining_nodes.take(MAX_LEARNERS) {
-        // A node without a chain id has no genesis yet.
-        if joining_node.status.chain_id.is_none() {
-            steps.push(Step::PushGenesis {
-                to: contact.clone(),
-                genesis: Arc::clone(genesis),
-                learner: true,
-            });
-        }
-        learners.push(contact.key.clone());
-    }
-
-    // The remote learners are the joining nodes of other owners, and machines outside of
-    // Kubernetes.
-    learners.extend(signatures::learners(view, epoch, now_ms).into_iter().take(MAX_LEARNERS));
-    learners.extend(external::learners(view, epoch).take(MAX_LEARNERS));
-    let members = validators(view, epoch);
-    if !learners.is_empty() && !members.is_empty() {
-        steps.push(Step::AdmitLearners { members, learners });
-    }
-    steps
-}
-
-/// Records which pods are validators, and marks the volumes of those that left.
-///
-/// It records only an epoch that `w` validators confirm, which is enough to include an honest one.
-fn record_membership(view: &ClusterView, epoch: &ProvenEpoch) -> Vec<Step> {
-    let needs_stable_checkpoint = false;
-    // Epoch 0 has the validators of the genesis, so there is nothing to record.
-    if epoch.validators.epoch.0 == 0 || !view.confirms_epoch(needs_stable_checkpoint) {
-        return Vec::new();
-    }
-
-    let members = view.validators();
-    let mut steps = Vec::new();
-    if let GenesisConfigMap::Present { genesis, validators, .. } = &view.genesis {
-        // `validators` is the record on the ConfigMap. If there is none, the members of the genesis
-        // count.
-        let founders = genesis.genesis.members.iter();
-        let founders = founders.filter_map(|member| view.cluster.names.ordinal(&member.name));
-        if validators.clone().unwrap_or_else(|| founders.collect()) != members {
-            steps.push(Step::NoteValidators(members.clone()));
-        }
-    }
-
-    let left = epoch.left.iter().filter_map(|name| view.cluster.names.ordinal(name));
-    let retired =
-        left.filter_map(|ordinal| view.volumes.get(&ordinal)).filter(|volume| !volume.retired);
-    let epoch_number = epoch.validators.epoch.0;
-    steps.extend(retired.map(|volume| Step::MarkVolume {
-        claim: volume.name.clone(),
-        retired: Some(epoch_number),
-    }));
-
-    let joined = members.iter().filter_map(|ordinal| view.volumes.get(ordinal));
-    steps.extend(
-        joined
-            .filter(|volume| volume.retired)
-            .map(|volume| Step::MarkVolume { claim: volume.name.clone(), retired: None }),
-    );
-    steps
-}
-
-/// Returns the restart of the next node whose key can never vote again.
-///
-/// On start the node loads the next key that a rotation has prepared, or else generates one. It
-/// does not vote, so removing it costs no disruption budget, even if its validator is to leave.
-/// Such a node either presents a key that the chain has already used, or runs on an older copy of
-/// its volume (`Stale`). The latter restarts only if `spec.remediation` `replaces` lost volumes.
-fn restart_for_new_key(
-    view: &ClusterView,
-    epoch: u64,
-    participation: &Participation,
-    replaces: bool,
-) -> Option<Step> {
-    // No pod is replaced while the validators report conflicting chain hashes.
-    if participation.agreement.divided_at.is_some() {
-        return None;
-    }
-
-    let is_key_used = |report: &Report| match report {
-        Report::JoiningNode(joining_node) => {
-            // The node must have reached the current epoch, and so have learned that its key is
-            // out.
-            joining_node.status.epoch == epoch && view.is_key_used(&joining_node.key)
-        }
-        _ => false,
-    };
-    let used =
-        view.reports.iter().filter(|(_, report)| is_key_used(report)).map(|(ordinal, _)| *ordinal);
-    let stale = participation
-        .members
-        .iter()
-        .filter(|member| replaces && member.state == MemberState::Stale);
-    let mut ordinals = used.chain(stale.filter_map(|member| member.ordinal));
-
-    let live_pod =
-        |ordinal: usize| Some((ordinal, view.pods.get(&ordinal).filter(|pod| !pod.terminating)?));
-    let (ordinal, pod) = ordinals.find_map(live_pod)?;
-    Some(Step::ReplacePod {
-        ordinal,
-        pod: pod.name.clone(),
-        uid: pod.uid.clone(),
-        how: Removal::Delete,
-        reason: "its key can never vote again, and it starts with a fresh one",
-        volume: None,
-    })
-}
-
-/// Builds the reconfiguration for a change. Returns `None` if its joining node is missing.
-fn build_reconfiguration(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    joining_nodes: &BTreeMap<usize, (Contact, &JoiningNode)>,
-    pending: MembershipChange,
-) -> Option<Reconfiguration> {
-    let change = match pending {
-        MembershipChange::Add(ordinal) => {
-            let (contact, _) = joining_nodes.get(&ordinal)?;
-            let change = Change::Add { name: contact.pod.clone(), key: contact.key.clone() };
-            ReconfigurationKind::Joins(change, contact.clone())
-        }
-        MembershipChange::Replace(id, ordinal) => {
-            let (contact, _) = joining_nodes.get(&ordinal)?;
-            ReconfigurationKind::Joins(
-                Change::Replace { id, key: contact.key.clone() },
-                contact.clone(),
-            )
-        }
-        MembershipChange::Remove(id) => ReconfigurationKind::Change(Change::Remove { id }),
-    };
-
-    let mut recipients = validators(view, epoch);
-    // An owner without a validator submits through the joining node.
-    if recipients.is_empty()
-        && let ReconfigurationKind::Joins(_, node) = &change
-    {
-        recipients.push(node.clone());
-    }
-    Some(Reconfiguration {
-        epoch: epoch.validators.epoch,
-        description: describe(view, epoch, pending),
-        change,
-        validators: recipients,
-        signed: None,
-    })
-}
-
-/// Describes the effect of a change for people.
-fn describe(view: &ClusterView, epoch: &ProvenEpoch, pending: MembershipChange) -> String {
-    let name =
-        |id| epoch.validators.member(id).map_or("a validator", |member| member.name.as_str());
-    match pending {
-        MembershipChange::Add(ordinal) => {
-            format!("{} becomes a validator", view.cluster.names.pod(ordinal))
-        }
-        MembershipChange::Replace(id, _) => {
-            format!("{} gets a new key, and its old one never votes again", name(id))
-        }
-        MembershipChange::Remove(id) => format!("{} leaves the validators", name(id)),
-    }
-}
-
-/// Returns the status message: the current change, or why the first pending change waits.
-fn progress(
-    view: &ClusterView,
-    epoch: &ProvenEpoch,
-    candidates: &[Candidate],
-    pending_changes: &PendingChanges,
-) -> String {
-    let desired = view.cluster.replicas;
-    // Only an earlier epoch is proven, so `pending_changes` may list pods that have joined since.
-    // The count in the status is reported instead.
-    if view.lacks_epochs() && view.cluster.spec.owners().is_none() {
-        let known = view.cluster.status.replicas.and_then(|known| usize::try_from(known).ok());
-        let message = known.filter(|known| *known != desired).map(|known| {
-            format!(
-                "scaling from {known} to {desired} validators; waiting for a node to prove the \
-                 epoch"
-            )
-        });
-        return message.unwrap_or_default();
-    }
-
-    let is_ours = |member: &&Member| view.cluster.names.ordinal(&member.name).is_some();
-    let current = epoch.validators.members.iter().filter(is_ours).count();
-    let prefix = if current == desired {
-        String::new()
-    } else {
-        format!("scaling from {current} to {desired} validators; ")
-    };
-    if let Some(pending) = pending_changes.order {
-        return format!("{prefix}{}", describe(view, epoch, pending));
-    }
-
-    // A wait reason that blocks is reported before one that passes by itself.
-    let blocking = pending_changes.waits.iter().find(|(_, wait_reason)| wait_reason.blocks());
-    let Some((pending, wait_reason)) = blocking.or(pending_changes.waits.first()) else {
-        return String::new();
-    };
-
-    let reason = match (pending, wait_reason) {
-        (MembershipChange::Add(ordinal), WaitReason::NotAttested) => {
-            let name = view.cluster.names.pod(*ordinal);
-            candidates
-                .iter()
-                .find(|candidate| candidate.name == name)
-                .and_then(|candidate| candidate.message.clone())
-        }
-        _ => None,
-    };
-    let reason = reason.unwrap_or_else(|| wait_reason.to_string());
-    format!("{prefix}before {}: {reason}", describe(view, epoch, *pending))
 }
