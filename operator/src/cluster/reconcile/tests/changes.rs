@@ -4,6 +4,12 @@
 //! which its admins sign. Each one begins a new epoch.
 
 use super::*;
+use crate::cluster::{
+    apply,
+    observe::{Observation, observe},
+    plan::{Plan, Step, plan},
+    reconcile::steps::apply_steps,
+};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_types::GENESIS_PROTOCOL;
 

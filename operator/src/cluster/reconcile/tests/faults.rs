@@ -1,6 +1,7 @@
 //! Tests reconciles that fail, hang or panic, and an API server that rejects reads and writes.
 
 use super::*;
+use crate::cluster::{apply, observe::Observation, plan::Step};
 
 #[tokio::test]
 async fn what_changed_is_told_once_although_the_status_cannot_be_written() {

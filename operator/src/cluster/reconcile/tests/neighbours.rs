@@ -2,7 +2,9 @@
 //! other operators.
 
 use super::*;
-use crate::cluster::view::GenesisConfigMap;
+use crate::cluster::{
+    apply, observe::observe, plan::Step, reconcile::read::reload, view::GenesisConfigMap,
+};
 
 fn condition_of(server: &Shared, kind: &str) -> (String, String) {
     let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();

@@ -1,7 +1,7 @@
 //! Tests that an idle cluster causes no reads, writes or repeated Events.
 
 use super::*;
-use crate::cluster::context::WORKERS;
+use crate::{cluster::context::WORKERS, timing::Timing};
 
 #[tokio::test]
 async fn a_suspected_member_is_told_once() {
