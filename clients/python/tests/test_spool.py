@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 from cretoai import Client, LedgerHandler, SpoolStatus
-from cretoai._spool import Spool
+from cretoai._spool import BATCH_KEY_PREFIX, Spool
 
 SERVERS = os.environ.get("CRETO_SERVERS", "").split()[1:2]
 TIMEOUT = 60
@@ -32,7 +32,7 @@ class Intake(ThreadingHTTPServer):
         self.stored: dict[object, list[str]] = {}
         self.requests = self.ahead_ms = 0
         self.status, self.max_body = 200, 1 << 20
-        self.loses_responses = self.is_old = False
+        self.loses_responses = self.blocks_batch_route = False
         self.paths: list[str] = []
 
     def messages(self) -> list[str]:
@@ -54,16 +54,19 @@ class IntakeRequest(BaseHTTPRequestHandler):
     server: Intake
 
     def do_HEAD(self) -> None:
-        self.send_response_only(404 if self.server.is_old else 200)
+        self.send_response_only(404 if self.server.blocks_batch_route else 200)
         self.end_headers()
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         key, until = self.headers["Idempotency-Key"], int(self.headers["Valid-Until"])
-        is_unknown = self.server.is_old and self.path.endswith("/batch")
-        status, document = (
-            (404, {}) if is_unknown else self.server.respond(f"{self.path} {key}", until, body)
-        )
+        is_batch_route = self.path.endswith("/batch")
+        if is_batch_route and self.server.blocks_batch_route:
+            status, document = 404, {}
+        else:
+            # Events with derived keys have other ids than those that share the request's key.
+            derives_keys = is_batch_route or key.startswith(BATCH_KEY_PREFIX)
+            status, document = self.server.respond(f"{derives_keys} {key}", until, body)
         self.server.paths.append(self.path.rpartition("/")[2])
         self.server.requests += 1
         self.send_response_only(status)
@@ -139,34 +142,37 @@ def test_batch_of_a_killed_process_is_not_stored_twice(intake: Intake, tmp_path:
     assert intake.messages() == ["first", "second"]
 
 
-@pytest.mark.parametrize(("is_old", "route"), [(True, "orders"), (False, "batch")])
-def test_batch_keeps_its_route_when_the_server_changes(
-    intake: Intake, tmp_path: Path, is_old: bool, route: str
+@pytest.mark.parametrize("was_blocked", [True, False])
+def test_stored_batch_is_not_copied_when_a_proxy_changes_its_routes(
+    intake: Intake, tmp_path: Path, was_blocked: bool
 ) -> None:
-    intake.loses_responses, intake.is_old = True, is_old
+    intake.loses_responses, intake.blocks_batch_route = True, was_blocked
     with spooled(intake.url, tmp_path, flush_timeout=0) as handler:
         log(handler, "first")
         eventually(lambda: intake.requests)
-    intake.is_old, intake.requests = not is_old, 0
-    with spooled(intake.url, tmp_path):
+    assert intake.paths[0] == ("orders" if was_blocked else "batch")
+
+    intake.blocks_batch_route, intake.requests = not was_blocked, 0
+    with spooled(intake.url, tmp_path, flush_timeout=10) as handler:
         eventually(lambda: intake.requests >= 2)
-        intake.loses_responses = intake.is_old = False
-    assert (intake.messages(), set(intake.paths)) == (["first"], {route})
+        intake.loses_responses = False
+    assert handler.spool_status().pending == 0
+    assert (intake.messages(), intake.paths[-1]) == (["first"], "orders")
 
 
 @pytest.mark.parametrize("is_in_flight", [False, True])
-def test_rolled_back_server_does_not_block_the_spool(
-    intake: Intake, tmp_path: Path, is_in_flight: bool, monkeypatch: pytest.MonkeyPatch
+def test_proxy_that_starts_to_block_the_batch_route_causes_no_delay_or_copy(
+    intake: Intake, tmp_path: Path, is_in_flight: bool
 ) -> None:
-    with spooled(intake.url, tmp_path) as handler:
+    with spooled(intake.url, tmp_path, flush_timeout=10) as handler:
         log(handler, "first")
         handler.flush()
-        intake.status, intake.is_old = (503, False) if is_in_flight else (200, True)
+        intake.loses_responses, intake.blocks_batch_route = is_in_flight, not is_in_flight
         log(handler, "second")
         if is_in_flight:
             eventually(lambda: intake.requests >= 2)
-            monkeypatch.setattr("cretoai._sender.ROLLOUT_MS", -60_000)
-            intake.is_old, intake.status = True, 200
+            intake.blocks_batch_route, intake.loses_responses = True, False
+    assert handler.spool_status().pending == 0
     assert (intake.messages(), intake.paths[-1]) == (["first", "second"], "orders")
 
 

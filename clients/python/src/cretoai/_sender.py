@@ -1,8 +1,10 @@
 """The thread that delivers a spool.
 
 No failure ends it or deletes an event. A batch that a server may have accepted keeps its key and
-validity until a server has judged that same request. The key also decides the route, because the
-two routes give an event different ids.
+validity until a server has judged that same request.
+
+A key with the batch prefix gives its events the same ids on both routes of the intake, so its batch
+may change the route. Any other key stays on the plain route, where its events have other ids.
 """
 
 import math
@@ -33,15 +35,13 @@ MAX_BACKOFF = 2.0
 # How long another process may hold the sender lock without progress, as when it is suspended.
 TAKEOVER = 60.0
 PROBE_INTERVAL = 60.0
-# How long after its validity a batch waits for the servers of 0.4 to be replaced.
-ROLLOUT_MS = 15 * 60_000
-# What a server of 0.4, or a proxy that admits only the plain route, responds to the probe.
+# What a proxy that admits only the plain route responds to the probe.
 NO_ROUTE = (403, 404, 405, 501)
 BATCH_BYTES = 256 << 10
 
 
-def intake_request(topic: str, batch: Batch) -> Request:
-    """The request of a batch, the same in every process."""
+def intake_request(topic: str, batch: Batch, has_batch_route: bool) -> Request:
+    """The request of a batch. Its headers and body are the same in every process."""
     content = b"[%b]" % b",".join(batch.events)
     headers = {
         "Content-Type": "application/json",
@@ -52,7 +52,7 @@ def intake_request(topic: str, batch: Batch) -> Request:
     timeout = httpx.Timeout(VALID + len(content) / SLOW, connect=CONNECT)
     params = topic_parameter(topic)
     options = {"params": params, "headers": headers, "content": content, "timeout": timeout}
-    suffix = "/batch" if batch.derives_keys else ""
+    suffix = "/batch" if has_batch_route and batch.derives_keys else ""
     return Request("POST", topic_path("intake", topic) + suffix, options)
 
 
@@ -68,7 +68,7 @@ class Sender(threading.Thread):
         self._spool = spool
         self._batch_bytes = BATCH_BYTES
         self._retry_after = 0.0
-        self._derives_keys, self._next_probe = False, -math.inf
+        self._has_batch_route, self._next_probe = False, -math.inf
         # While another process holds the lock: the oldest id, and when this one first saw it.
         self._blocked: tuple[int, float] | None = None
 
@@ -146,18 +146,18 @@ class Sender(threading.Thread):
                     return
                 self._probe()
                 until = self._client._default_validity()
-                if batch := self._spool.claim(until, self._batch_bytes, self._derives_keys):
+                if batch := self._spool.claim(until, self._batch_bytes, self._has_batch_route):
                     self._deliver(batch)
 
     def _probe(self) -> None:
-        """Finds out whether the server derives keys. A refused POST would raise its alert."""
-        if self._derives_keys or time.monotonic() < self._next_probe:
+        """Finds out whether `/batch` can be reached. A refused POST would raise an alert."""
+        if self._has_batch_route or time.monotonic() < self._next_probe:
             return
         path = f"{topic_path('intake', self._spool.topic)}/batch"
         params = topic_parameter(self._spool.topic)
         request = Request("HEAD", path, {"params": params, "headers": {}})
         try:
-            self._derives_keys = self._client._run(self._client._ask(request, lambda _: True, 0))
+            self._client._run(self._client._ask(request, lambda _: True, 0))
         except Refused as refused:
             if refused.problem["status"] not in NO_ROUTE:
                 self._retry_after = min(request.delay, LONGEST_WAIT)
@@ -165,6 +165,8 @@ class Sender(threading.Thread):
             # A token may get its rights at any moment.
             if refused.problem["status"] != 403:
                 self._next_probe = time.monotonic() + PROBE_INTERVAL
+        else:
+            self._has_batch_route = True
 
     def _is_holder_stuck(self, oldest: int) -> bool:
         now = time.monotonic()
@@ -175,11 +177,14 @@ class Sender(threading.Thread):
         return False
 
     def _deliver(self, batch: Batch) -> None:
-        request = intake_request(self._spool.topic, batch)
+        request = intake_request(self._spool.topic, batch, self._has_batch_route)
         try:
             self._client._run(self._client._ask(request, document("entries"), 0))
         except (Refused, Unreachable) as error:
             self._retry_after = min(request.delay, LONGEST_WAIT)
+            if isinstance(error, Refused) and error.problem["status"] == 404:
+                # A proxy may have stopped admitting `/batch`, so the next attempt probes again.
+                self._has_batch_route = False
             if isinstance(error, Refused) and self._rebatch(batch, request, error.problem):
                 return
             is_denied = isinstance(error, Refused) and error.problem["status"] in (401, 403)
@@ -199,15 +204,6 @@ class Sender(threading.Thread):
                 notify(f"a record of {size} bytes got 413, and is set aside in {self._spool.path}")
             else:
                 self._batch_bytes = size // 2
-            return True
-        if problem["status"] == 404 and batch.derives_keys:
-            self._derives_keys = False
-            if (batch.claims, request.arrivals) != (1, 1):
-                if clock.now_ms() < until + ROLLOUT_MS:
-                    return False
-                # Waiting longer would fill the spool, and lose events.
-                notify(f"the server was rolled back; {len(batch.events)} records may be repeated")
-            self._spool.release(batch)
             return True
         if not refuses_validity(problem):
             return False

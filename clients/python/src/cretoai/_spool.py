@@ -29,7 +29,7 @@ SCHEMA = (
 MAX_TOPIC_BYTES = 64
 # This keeps a batch within one window of the intake.
 BATCH_EVENTS = 500
-# A server gives each event of such a batch its own key, also if a client of 0.4 resumes it.
+# A server gives each event of such a batch its own key, on both routes of the intake.
 BATCH_KEY_PREFIX = "e7c1a95d"
 
 
