@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 from cretoai import AsyncClient, Client, OtherHistory, Refused, Unreachable
-from cretoai.client import ANSWER, SILENCE, SLOW, VALID
+from cretoai._calls import ANSWER, SILENCE, SLOW, VALID
 
 EVENTS = {"content-type": "text/event-stream"}
 OCTETS = {"content-type": "application/octet-stream"}

@@ -76,6 +76,6 @@ def test_a_refusal_says_what_to_do() -> None:
 
 
 def test_a_client_without_a_server_gives_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cretoai.client.PATIENCE", 0.5)
+    monkeypatch.setattr("cretoai._calls.PATIENCE", 0.5)
     with Client(SERVERS[0]) as ledger, pytest.raises(Unreachable):
         ledger.status()

@@ -4,11 +4,12 @@
 """
 
 from ._omissions import Incomplete
+from ._responses import OtherHistory, Refused, UnexpectedResponse, Unreachable
 from ._restores import ChainRestored
 from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
 from .bundle import BundleAudit, audit_bundle
-from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
+from .client import Client
 from .counts import Counts, FieldCounts, Group, Groups
 from .encoding import InvalidReceipt
 from .entries import Entry, Extracted

@@ -21,42 +21,13 @@ from uuid import UUID
 
 import httpx
 
-from ._arguments import MOST, PART, authorization, base, parts
-from ._calls import (
-    ANSWER,
-    BEHIND,
-    CONNECT,
-    JUDGEMENTS,
-    PATIENCE,
-    PAUSE,
-    PAYLOAD_STATUS,
-    SILENCE,
-    SLOW,
-    VALID,
-    WAIT,
-    Call,
-    Follower,
-    Outcome,
-    Request,
-)
+from ._arguments import authorization
+from ._calls import ANSWER, CONNECT, PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
-from ._connections import Verify, authorities, on_request, refuse_cleartext, settings
+from ._connections import Verify, on_request, refuse_cleartext, settings
 from ._events import EventCalls, Pages, exporting, replacing, verify_and_set_version
 from ._reentry import current_scope, muted
-from ._responses import (
-    OtherHistory,
-    Refused,
-    UnexpectedResponse,
-    Unreachable,
-    document,
-    events,
-    evidence_bytes,
-    is_export,
-    is_passing,
-    lines,
-    octets,
-    problem_of,
-)
+from ._responses import document, evidence_bytes, is_export, octets
 from .api import (
     BatchAnswer,
     BatchedPayload,
@@ -72,33 +43,6 @@ from .api import (
 from .counts import Counts
 from .extract import Extract
 from .search import Filters, LogEntry, Time
-
-__all__ = [
-    "ANSWER",
-    "BEHIND",
-    "CONNECT",
-    "JUDGEMENTS",
-    "MOST",
-    "PART",
-    "PATIENCE",
-    "PAUSE",
-    "SILENCE",
-    "SLOW",
-    "VALID",
-    "WAIT",
-    "Client",
-    "OtherHistory",
-    "Refused",
-    "UnexpectedResponse",
-    "Unreachable",
-    "authorities",
-    "base",
-    "events",
-    "is_passing",
-    "lines",
-    "parts",
-    "problem_of",
-]
 
 T = TypeVar("T")
 
