@@ -16,6 +16,11 @@ from cretoai import verify, verify_proof
 
 CASES = Path(__file__).parents[2] / "vectors" / "cases"
 DATA = b"The parties agree.\n"
+OTHER_FORMAT = (
+    "it has another format; it may be a server's error or sign-in page, or was compressed, "
+    "encoded or saved as text; unpack or decode it, or download it unchanged"
+)
+CHANGED = "it may have been changed in transfer, or saved as text; copy or download it again"
 index: dict[str, dict[str, object]] = {}
 
 
@@ -153,7 +158,7 @@ def short_receipts(chain: Chain) -> None:
     refuse("trust file cut short", "cut short", short, epochs=save("cut.epochs", whole[:300]))
     newline = save("newline.epochs", chain.epochs(ends[:1]) + b"\n")
     refuse("trust file with a newline", "a line break follows", short, epochs=newline)
-    refuse("error as the trust file", "trust file: it is a server's", short, epochs="problem.json")
+    refuse("error as the trust file", f"trust file: {OTHER_FORMAT}", short, epochs="problem.json")
     refuse("genesis as the trust file", "it is a genesis", short, epochs="chain.genesis")
 
 
@@ -204,7 +209,7 @@ def geneses(chain: Chain) -> None:
     several = "".join(manifest.replace(value, letter * 64) for letter in "AB")
     refuse("two ConfigMaps", "several chains", receipt, save("several.yaml", several))
     refuse("genesis as the receipt", "it is a genesis", "chain.genesis")
-    refuse("ConfigMap as the receipt", "it is YAML", "genesis.yaml")
+    refuse("ConfigMap as the receipt", OTHER_FORMAT, "genesis.yaml")
     refuse("receipt as the genesis", "it is a receipt", receipt, receipt)
     refuse("proof as the genesis", "it is a proof file", receipt, "bytes.proof")
 
@@ -214,19 +219,19 @@ def wrong_files() -> None:
     start = receipt[:300]
     problem = {"status": 404, "detail": 'payload "9" is not ready'}
     for name, cause, content in [
-        ("problem.json", r'error response: "payload \"9\" is not ready"', json.dumps(problem)),
-        ("status.json", "it is JSON", '{"id": "aa"}'),
-        ("sign-in.html", "it is HTML", "\n<!doctype html><title>Sign in</title>\n"),
-        ("headers.txt", "HTTP response with its headers", "HTTP/1.1 200 OK\r\n\r\n"),
-        ("words.txt", "it is text", "404 page not found\n"),
-        ("base64.txt", "it is Base64", base64.encodebytes(start)),
-        ("hex.txt", "it is hexadecimal", start.hex()),
-        ("utf-16.bin", "it is UTF-16", start.decode("latin-1").encode("utf-16")),
-        ("bom.bin", "byte order mark", b"\xef\xbb\xbf" + start),
-        ("replaced.bin", "decoded as UTF-8", start.decode(errors="replace")),
-        ("crlf.bin", "converted to CRLF", receipt.replace(b"\n", b"\r\n")),
-        ("gzip.bin", "compressed", gzip.compress(start)),
-        ("binary.bin", "binary data of another format", b"\x7b\0\1" + start),
+        ("problem.json", OTHER_FORMAT, json.dumps(problem)),
+        ("status.json", OTHER_FORMAT, '{"id": "aa"}'),
+        ("sign-in.html", OTHER_FORMAT, "\n<!doctype html><title>Sign in</title>\n"),
+        ("headers.txt", OTHER_FORMAT, "HTTP/1.1 200 OK\r\n\r\n"),
+        ("words.txt", OTHER_FORMAT, "404 page not found\n"),
+        ("base64.txt", OTHER_FORMAT, base64.encodebytes(start)),
+        ("hex.txt", OTHER_FORMAT, start.hex()),
+        ("utf-16.bin", OTHER_FORMAT, start.decode("latin-1").encode("utf-16")),
+        ("bom.bin", OTHER_FORMAT, b"\xef\xbb\xbf" + start),
+        ("replaced.bin", CHANGED, start.decode(errors="replace")),
+        ("crlf.bin", CHANGED, receipt.replace(b"\n", b"\r\n")),
+        ("gzip.bin", OTHER_FORMAT, gzip.compress(start)),
+        ("binary.bin", OTHER_FORMAT, b"\x7b\0\1" + start),
         ("version-2.bin", "version 2", b"\2" + start[1:]),
         ("zeros.bin", "only zero bytes", bytes(100)),
         ("empty.bin", "it is empty", b""),

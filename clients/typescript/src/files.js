@@ -1,17 +1,27 @@
 /**
- * Decodes the files that people save, with errors that say what a wrong file is.
+ * Decodes the files that people save, with errors that name the likely causes.
  *
  * @module
  */
 
-import { InvalidReceipt, Reader, VERSION, quoted, refuse } from "./encoding.js";
+import { InvalidReceipt, Reader, VERSION, refuse } from "./encoding.js";
 import { readSteps } from "./epochs.js";
 import { PROOF_MAGIC, readProof, readReceipt } from "./formats.js";
 import { readGenesis } from "./genesis.js";
 
 /** @import { RawProof, RawReceipt } from "./formats.js" */
 
-const SAVE_BYTES = "save the bytes unchanged, for example with `curl -o FILE`";
+// A higher first byte is not reported as a version, because text can start with a tab, which is 9.
+const MAX_VERSION = 8;
+const BLANK = "it is empty, or holds only zero bytes; copy or download it again";
+const OTHER_FORMAT =
+  "it has another format; it may be a server's error or sign-in page, or was compressed, " +
+  "encoded or saved as text; unpack or decode it, or download it unchanged, for example with " +
+  "`curl -o FILE`";
+// What follows the description of any damage.
+const DAMAGE_ADVICE =
+  "it may have been changed in transfer, or saved as text; copy or download it again " +
+  "unchanged, for example with `curl -o FILE`";
 // A shorter value of a key `genesis` is a label or a name.
 const SHORTEST_VALUE = 64;
 
@@ -22,14 +32,6 @@ const SHORTEST_VALUE = 64;
  */
 function has(data, bytes, at = 0) {
   return [...bytes].every((byte, nth) => data[at + nth] === byte);
-}
-
-/**
- * @param {Uint8Array} data
- * @param {number[]} bytes
- */
-function count(data, bytes) {
-  return data.reduce((sum, byte, at) => sum + Number(byte === bytes[0] && has(data, bytes, at)), 0);
 }
 
 /** @param {Uint8Array} data */
@@ -56,7 +58,7 @@ export function decodes(data, read) {
 }
 
 /**
- * Reads a whole file. The error starts with `failure` and says what the file is instead.
+ * Reads a whole file. The error starts with `failure` and says what is wrong with it.
  *
  * @template T
  * @param {Uint8Array} data
@@ -72,50 +74,27 @@ function decodeFile(data, read, failure) {
     const rest = data.subarray(reader.at);
     if (rest.length === 0) return value;
     damage = rest.every((byte) => byte === 0x0a || byte === 0x0d)
-      ? `a line break follows its end; ${SAVE_BYTES}`
-      : `${rest.length} extra bytes follow its end`;
+      ? `a line break follows its end; ${DAMAGE_ADVICE}`
+      : `${rest.length} extra bytes follow its end; ${DAMAGE_ADVICE}`;
   } catch (error) {
     if (!(error instanceof InvalidReceipt)) throw error;
     const isCurrent =
       Object.is(read, readSteps) || data[expectsProof ? PROOF_MAGIC.length : 0] === VERSION;
-    damage = isCurrent ? `it is damaged: ${error.message}` : error.message;
-    if (reader.at === data.length) damage = "it is cut short; copy or download it again";
+    damage = isCurrent ? `it is damaged: ${error.message}; ${DAMAGE_ADVICE}` : error.message;
+    if (reader.at === data.length) damage = `it is cut short; ${DAMAGE_ADVICE}`;
   }
   return refuse(`${failure}: ${identify(data, read) ?? damage}`);
 }
 
 /**
- * What the bytes are, if they are recognisably something else than was expected.
+ * What the bytes are, unless they start like the expected kind of file.
  *
  * @param {Uint8Array} data
  * @param {(reader: Reader) => unknown} expected
  */
 function identify(data, expected) {
-  const [[first], expectsProof] = [data, expected === readProof];
-  const head = data.subarray(0, 512);
-  if (first === undefined) return "it is empty";
-  if (head.every((byte) => byte === 0)) return "it holds only zero bytes";
-  const isUtf16 = data.length >= 16 && head.every((byte, at) => at % 2 === 0 || byte === 0);
-  if (isUtf16 || encodingOf(data) !== "utf-8") {
-    return `it is UTF-16 text, as PowerShell's \`>\` writes it; ${SAVE_BYTES}`;
-  }
-  if (has(data, [0xef, 0xbb, 0xbf])) {
-    const marked = `it starts with a byte order mark, so it was saved as text; ${SAVE_BYTES}`;
-    return identifyText(data.subarray(3)) ?? marked;
-  }
-  const archives = [[0x1f, 0x8b], [0x28, 0xb5, 0x2f, 0xfd], [0x50, 0x4b, 3, 4]];
-  if (archives.some((magic) => has(data, magic))) {
-    return "it is a compressed file or an archive; unpack it first";
-  }
-  if (has(data, [0x25, 0x50, 0x44, 0x46])) return "it is a PDF document";
-  const [text, feeds] = [identifyText(data), count(data, [0x0a])];
-  // Keys and signatures have an LF in every 256 bytes on average.
-  if (feeds > 2 && count(data, [0x0d, 0x0a]) === feeds && !text) {
-    return `its line endings were converted to CRLF, as if it were text; ${SAVE_BYTES}`;
-  }
-  if (count(data, [0xef, 0xbf, 0xbd]) > 8) {
-    return `it was decoded as UTF-8 text, which replaced some bytes; ${SAVE_BYTES}`;
-  }
+  const expectsProof = expected === readProof;
+  if (data.subarray(0, 512).every((byte) => byte === 0)) return BLANK;
   if (has(data, PROOF_MAGIC)) return expectsProof ? undefined : "it is a proof file";
   if (decodes(data, readReceipt)) return "it is a receipt";
   if (decodes(data, readGenesis)) return "it is a genesis";
@@ -123,35 +102,9 @@ function identify(data, expected) {
   if (data[3] === 0 && has(data, [0, 0, 0, 0, 0], 7)) {
     return expected === readSteps ? undefined : "it is a trust file";
   }
-  if (!text && !expectsProof && first >= 1 && first <= 31) return undefined;
-  return text ?? "it is binary data of another format";
-}
-
-/**
- * The kind of text, if the bytes start as text.
- *
- * @param {Uint8Array} data
- */
-function identifyText(data) {
-  const isControl = (/** @type {number} */ byte) => byte < 0x20 && ![9, 10, 13].includes(byte);
-  if (data.subarray(0, 512).some(isControl)) return undefined;
-  const text = new TextDecoder().decode(data.subarray(0, 4096)).trim();
-  if (text === "") return "it is empty";
-  if (/^[{[]/.test(text)) {
-    const detail = /"detail"\s*:\s*"((?:[^"\\]|\\.)*)/.exec(text)?.[1]?.replace(/\\(.)/g, "$1");
-    if (detail === undefined) return "it is JSON";
-    return `it is a server's error response: ${quoted([...detail].slice(0, 300).join(""))}`;
-  }
-  if (text.startsWith("<")) return "it is HTML or XML, such as a proxy's sign-in or error page";
-  if (text.startsWith("HTTP/")) {
-    return "it is an HTTP response with its headers; save only the body";
-  }
-  if (text.startsWith("---") || text.includes("apiVersion:")) return "it is YAML";
-  if (/^[0-9a-fA-F \r\n]{16,}$/.test(text)) {
-    return "it is hexadecimal text; decode it with `xxd -r -p`";
-  }
-  if (/^[\w+/=\r\n-]{16,}$/.test(text)) return "it is Base64 text; decode it with `base64 -d`";
-  return "it is text";
+  const [first = 0] = data;
+  if (!expectsProof && first >= 1 && first <= MAX_VERSION) return undefined;
+  return OTHER_FORMAT;
 }
 
 /**

@@ -14,7 +14,7 @@ const SHORTEST_VALUE: usize = 64;
 /// Decodes a genesis without verifying it.
 ///
 /// # Errors
-/// [`Error::NotAGenesis`], which says what the bytes are instead.
+/// [`Error::NotAGenesis`], which says what is wrong with the bytes.
 pub fn decode_genesis(bytes: &[u8]) -> Result<SignedGenesis, Error> {
     SignedGenesis::decode(bytes).or_else(|error| {
         let text = decode_text_lossy(bytes);

@@ -43,7 +43,7 @@ impl Proof {
     /// Reads a proof file without verifying it.
     ///
     /// # Errors
-    /// [`Error::NotAProof`], which says what the bytes are instead.
+    /// [`Error::NotAProof`], which says what is wrong with the bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         FileKind::Proof.decode(bytes).map_err(|error| Error::NotAProof(error.reason))
     }

@@ -1,16 +1,28 @@
-"""Decodes the files that people save, with errors that say what a wrong file is."""
+"""Decodes the files that people save, with errors that name the likely causes."""
 
 import base64
 import binascii
 import re
 from collections.abc import Callable
 
-from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse
+from .encoding import VERSION, InvalidReceipt, Reader, refuse
 from .epochs import read_steps
 from .genesis import Genesis, read_signed_genesis
 from .receipt_format import PROOF_MAGIC, read_proof, read_receipt
 
-SAVE_BYTES = "save the bytes unchanged, for example with `curl -o FILE`"
+# A higher first byte is not reported as a version, because text can start with a tab, which is 9.
+MAX_VERSION = 8
+BLANK = "it is empty, or holds only zero bytes; copy or download it again"
+OTHER_FORMAT = (
+    "it has another format; it may be a server's error or sign-in page, or was compressed, "
+    "encoded or saved as text; unpack or decode it, or download it unchanged, for example with "
+    "`curl -o FILE`"
+)
+# What follows the description of any damage.
+DAMAGE_ADVICE = (
+    "it may have been changed in transfer, or saved as text; copy or download it again "
+    "unchanged, for example with `curl -o FILE`"
+)
 UTF16_MARKS = (b"\xff\xfe", b"\xfe\xff")
 # A shorter value of a key `genesis` is a label or a name.
 SHORTEST_VALUE = 64
@@ -32,49 +44,32 @@ def decodes(data: bytes, read: Callable[[Reader], object]) -> bool:
 
 
 def decode_file[T](data: bytes, read: Callable[[Reader], T], failure: str) -> T:
-    """Reads a whole file. The error starts with `failure` and says what the file is instead."""
+    """Reads a whole file. The error starts with `failure` and says what is wrong with it."""
     reader = Reader(data)
     try:
         value = read(reader)
     except InvalidReceipt as error:
         if reader.at == len(data):
-            damage = "it is cut short; copy or download it again"
+            damage = f"it is cut short; {DAMAGE_ADVICE}"
         elif read is read_steps or data.removeprefix(PROOF_MAGIC)[0] == VERSION:
-            damage = f"it is damaged: {error}"
+            damage = f"it is damaged: {error}; {DAMAGE_ADVICE}"
         else:
             damage = str(error)
     else:
         rest = data[reader.at :]
         if not rest:
             return value
-        damage = f"{len(rest)} extra bytes follow its end"
+        damage = f"{len(rest)} extra bytes follow its end; {DAMAGE_ADVICE}"
         if not rest.strip(b"\r\n"):
-            damage = f"a line break follows its end; {SAVE_BYTES}"
+            damage = f"a line break follows its end; {DAMAGE_ADVICE}"
     refuse(f"{failure}: {identify(data, read) or damage}")
 
 
 def identify(data: bytes, expected: Callable[[Reader], object]) -> str | None:
-    """What the bytes are, if they are recognisably something else than was expected."""
-    head, feeds, expects_proof = data[:512], data.count(b"\n"), expected is read_proof
-    if not data:
-        return "it is empty"
-    if not any(head):
-        return "it holds only zero bytes"
-    if data.startswith(UTF16_MARKS) or (len(data) >= 16 and not any(head[1::2])):
-        return f"it is UTF-16 text, as PowerShell's `>` writes it; {SAVE_BYTES}"
-    if data.startswith(b"\xef\xbb\xbf"):
-        marked = f"it starts with a byte order mark, so it was saved as text; {SAVE_BYTES}"
-        return identify_text(data[3:]) or marked
-    if data.startswith((b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"PK\3\4")):
-        return "it is a compressed file or an archive; unpack it first"
-    if data.startswith(b"%PDF"):
-        return "it is a PDF document"
-    text = identify_text(data)
-    # Keys and signatures have an LF in every 256 bytes on average.
-    if feeds > 2 and data.count(b"\r\n") == feeds and not text:
-        return f"its line endings were converted to CRLF, as if it were text; {SAVE_BYTES}"
-    if data.count(b"\xef\xbf\xbd") > 8:
-        return f"it was decoded as UTF-8 text, which replaced some bytes; {SAVE_BYTES}"
+    """What the bytes are, unless they start like the expected kind of file."""
+    expects_proof = expected is read_proof
+    if not any(data[:512]):
+        return BLANK
     if data.startswith(PROOF_MAGIC):
         return None if expects_proof else "it is a proof file"
     if decodes(data, read_receipt):
@@ -84,35 +79,9 @@ def identify(data: bytes, expected: Callable[[Reader], object]) -> str | None:
     # A number of steps and an epoch, both below 2^24.
     if data[3:4] + data[7:12] == bytes(6):
         return None if expected is read_steps else "it is a trust file"
-    if not text and not expects_proof and 1 <= data[0] <= 31:
+    if not expects_proof and 1 <= data[0] <= MAX_VERSION:
         return None
-    return text or "it is binary data of another format"
-
-
-def identify_text(data: bytes) -> str | None:
-    """The kind of text, if the bytes start as text."""
-    if re.search(rb"[\0-\x08\x0b\x0c\x0e-\x1f]", data[:512]):
-        return None
-    text = data[:4096].decode(errors="replace").strip(" \t\r\n")
-    if not text:
-        return "it is empty"
-    if text.startswith(("{", "[")):
-        found = re.search(r'"detail"\s*:\s*"((?:[^"\\]|\\.)*)', text)
-        if not found:
-            return "it is JSON"
-        detail = re.sub(r"\\(.)", r"\1", found[1])[:300]
-        return f"it is a server's error response: {quoted(detail)}"
-    if text.startswith("<"):
-        return "it is HTML or XML, such as a proxy's sign-in or error page"
-    if text.startswith("HTTP/"):
-        return "it is an HTTP response with its headers; save only the body"
-    if text.startswith("---") or "apiVersion:" in text:
-        return "it is YAML"
-    if re.fullmatch(r"[0-9a-fA-F \r\n]{16,}", text):
-        return "it is hexadecimal text; decode it with `xxd -r -p`"
-    if re.fullmatch(r"[0-9a-zA-Z+/_=\r\n-]{16,}", text):
-        return "it is Base64 text; decode it with `base64 -d`"
-    return "it is text"
+    return OTHER_FORMAT
 
 
 def decode_genesis(data: bytes) -> Genesis:
