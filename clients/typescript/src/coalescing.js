@@ -159,7 +159,7 @@ export class Coalescer {
       /** @type {Reply[]} */
       let replies = [];
       if (attempts.length > 1) {
-        // Each payload has all its fields: older servers ignore a batch's topic and headers.
+        // Each payload keeps the key and validity of its call.
         const payloads = attempts.map(({ payload: one }) => ({ ...one, data: base64(one.data) }));
         const list = payloads[0]?.contentType ? { requests: payloads } : { payloads };
         const body = encoder.encode(JSON.stringify(list));

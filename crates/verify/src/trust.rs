@@ -154,7 +154,7 @@ impl TrustFile {
         path.with_added_extension("timed")
     }
 
-    /// The bytes of the timed form, which releases before 0.3 do not read.
+    /// The bytes of the timed form.
     #[must_use]
     pub fn encode_timed(&self) -> Vec<u8> {
         [TIMED_MAGIC, &encode(&(&self.steps, self.times().unwrap_or_default()))].concat()

@@ -85,7 +85,7 @@ def is_batchable(request: Request, clock: ServerClock) -> bool:
 
 
 def on_wire(options: dict[str, Any]) -> dict[str, Any]:
-    """A payload with all its fields, because older servers ignore a batch's topic and headers."""
+    """The item of a batch request for one attempt, with the key and validity of its call."""
     payload = {
         "data": b64encode(options["content"]).decode(),
         "idempotencyKey": options["headers"]["Idempotency-Key"],
