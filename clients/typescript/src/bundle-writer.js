@@ -51,7 +51,7 @@ export async function zip(members) {
 function cosignature(line) {
   const [, name, head] = /^— ([^ ]+) ([A-Za-z0-9+/]{16})[A-Za-z0-9+/]{86}/.exec(line) ?? [];
   if (!head) return undefined;
-  const bytes = Array.from(atob(head), (char) => char.charCodeAt(0));
+  const bytes = Uint8Array.fromBase64(head);
   const seconds = bytes.slice(4).reduce((sum, byte) => sum * 256 + byte, 0);
   return { key: `${name} ${bytes.slice(0, 4)}`, timeMs: seconds * 1000 };
 }

@@ -55,13 +55,6 @@ const SUSPENSION = 60_000;
 
 const encoder = new TextEncoder();
 
-/** @param {Uint8Array} bytes */
-function base64(bytes) {
-  const buffer = Reflect.get(globalThis, "Buffer");
-  if (buffer) return buffer.from(bytes).toString("base64");
-  return btoa(Reflect.apply(String.fromCharCode, null, bytes));
-}
-
 /**
  * The replies that separate requests would have got, if this is the response to a batch.
  *
@@ -160,7 +153,10 @@ export class Coalescer {
       let replies = [];
       if (attempts.length > 1) {
         // Each payload keeps the key and validity of its call.
-        const payloads = attempts.map(({ payload: one }) => ({ ...one, data: base64(one.data) }));
+        const payloads = attempts.map(({ payload }) => ({
+          ...payload,
+          data: payload.data.toBase64(),
+        }));
         const list = payloads[0]?.contentType ? { requests: payloads } : { payloads };
         const body = encoder.encode(JSON.stringify(list));
         replies = this.#replies(await send(body, batch.unwanted.signal), attempts.length);

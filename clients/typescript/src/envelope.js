@@ -52,6 +52,11 @@ const MEMBERS = new Set([
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i;
 
+// Callers take any failure of `fromBase64` for malformed input, which would give wrong results.
+if (!Uint8Array.fromBase64) {
+  throw new Error("Creto needs Node.js 26, Chrome or Edge 140, Firefox 133, Safari 18.2, or later");
+}
+
 /** @returns {never} */
 function malformed() {
   throw new SyntaxError("it is not an envelope");
@@ -82,10 +87,9 @@ function unsigned(text) {
 
 /** @param {string | undefined} text */
 export function fromBase64(text) {
-  const binary = atob(string(text));
-  if (btoa(binary) !== text) malformed();
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < bytes.length; at += 1) bytes[at] = binary.charCodeAt(at);
+  const bytes = Uint8Array.fromBase64(string(text));
+  // Only the canonical form is accepted. Even the option `strict` would skip whitespace.
+  if (bytes.toBase64() !== text) malformed();
   return bytes;
 }
 

@@ -147,7 +147,7 @@ export function decodeGenesis(data) {
   if (value.length % 4 !== 0 || !/^[^=]*={0,2}$/.test(value)) {
     refuse(`${failure}: binaryData.genesis is cut short`);
   }
-  const bytes = Uint8Array.from(atob(value), (char) => char.charCodeAt(0));
+  const bytes = Uint8Array.fromBase64(value);
   return decodeFile(bytes, readGenesis, `${failure}: binaryData.genesis is invalid`);
 }
 

@@ -377,7 +377,7 @@ async function fetchRecord(client, sequence, geneses) {
   for (const { id, topic, outcome } of (await client.record(sequence)).payloads) {
     if (topic !== TOPIC || outcome !== "executed") continue;
     const [proof, status] = [await fetchProof(client, id), await client.payload(id)];
-    const data = Uint8Array.from(atob(status.data ?? ""), (char) => char.charCodeAt(0));
+    const data = Uint8Array.fromBase64(status.data ?? "");
     const { chainId } = decodeReceipt(proof).receipt;
     try {
       verifyOrder(proof, data, geneses.find((chain) => equal(chain.chainId, chainId)));

@@ -81,7 +81,7 @@ export class Key {
    * @param {Uint8Array} signature
    */
   verify({ origin, size, root }, signature) {
-    const note = `${origin}\n${size}\n${btoa(String.fromCharCode(...root))}\n`;
+    const note = `${origin}\n${size}\n${root.toBase64()}\n`;
     const signs = (/** @type {Uint8Array} */ bytes, /** @type {string} */ text) =>
       bytes.length === 64 &&
       ed25519.verify(bytes, utf8ToBytes(text), this.bytes, { zip215: false });

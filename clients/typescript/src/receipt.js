@@ -128,7 +128,7 @@ export function toJSON() {
  * @returns {string}
  */
 export function payloadId(chainId, { idempotencyKey, validUntil, topic, data }) {
-  const bytes = Uint8Array.from(atob(data ?? ""), (char) => char.charCodeAt(0));
+  const bytes = Uint8Array.fromBase64(data ?? "");
   const naming = { key: hexToBytes(idempotencyKey ?? ""), validUntil: BigInt(validUntil ?? 0) };
   return bytesToHex(hashPayload(hexToBytes(chainId), naming, topic, bytes));
 }

@@ -32,11 +32,7 @@ function content(data) {
   try {
     return [utf8.decode(data), null];
   } catch {
-    let base64 = "";
-    for (let at = 0; at < data.length; at += 3072) {
-      base64 += btoa(String.fromCharCode(...data.subarray(at, at + 3072)));
-    }
-    return [null, base64];
+    return [null, data.toBase64()];
   }
 }
 
