@@ -21,8 +21,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const TEMPLATE: &str = include_str!("../../../clients/typescript/verifier/report/template.html");
-const WORDING: &str = include_str!("../../../clients/typescript/verifier/report/wording.json");
+const TEMPLATE: &str = include_str!("../../../clients/python/src/cretoai/report/template.html");
+const WORDING: &str = include_str!("../../../clients/python/src/cretoai/report/wording.json");
 
 /// The name of a file, and its SHA-256.
 type Hashed = (String, String);

@@ -39,10 +39,8 @@ def digest(path: Path) -> str:
     return sha256(path.read_bytes()).hexdigest()
 
 
-def test_reports_and_their_template_are_the_shared_ones() -> None:
+def test_reports_are_the_shared_ones() -> None:
     assert expected_reports() == REPORTS
-    for name in ("template.html", "wording.json"):
-        assert asset(name) == Path("../../typescript/verifier/report", name).read_text()
 
 
 @pytest.mark.parametrize("check", [run, run_rust])

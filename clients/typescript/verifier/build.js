@@ -33,7 +33,10 @@ function bundle(entry) {
 
 const [script, style] = [bundle("page.js"), read("style.css")];
 const { version } = JSON.parse(read("../package.json"));
-const [template, wording] = [read("report/template.html"), JSON.parse(read("report/wording.json"))];
+// The Python package holds the report's files, because it alone reads them at run time.
+const report = "../../python/src/cretoai/report";
+const template = read(`${report}/template.html`);
+const wording = JSON.parse(read(`${report}/wording.json`));
 /** @type {Record<string, string>} */
 const parts = {
   script,
