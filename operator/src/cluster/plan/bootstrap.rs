@@ -55,10 +55,10 @@ pub(super) enum BootstrapWait {
          starts); {0}"
     )]
     Preflight(String),
-    /// The spec asks for measurements, which nodes of an earlier version do not make.
+    /// The spec asks for measurements, and no node has made any yet.
     #[error(
-        "all nodes are attested, but spec.preflight is Require, and they measured nothing; choose \
-         a newer spec.image"
+        "all nodes are attested, but spec.preflight is Require, and they measured nothing; see \
+         their logs, and check that their volumes can be written"
     )]
     Unmeasured,
 }
