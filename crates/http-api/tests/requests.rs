@@ -26,7 +26,7 @@ use cretoai_http_api::{
     WriteBackend, api_router, cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
-use cretoai_search::Cancellation;
+use cretoai_search::{Cancellation, Scan, Scanned};
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
@@ -180,6 +180,10 @@ impl ReadBackend for Backend {
                 .boxed();
         }
         ready(self.found.clone().ok_or_else(|| ApiError::not_ready("it has no index"))).boxed()
+    }
+
+    fn scan(&self, _: Scan) -> BackendFuture<'_, Scanned> {
+        ready(Err(ApiError::not_ready("it cannot scan"))).boxed()
     }
 
     fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> BackendFuture<'_, RecordPage> {

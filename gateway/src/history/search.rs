@@ -1,6 +1,6 @@
 //! Searches and counts whose range crosses the nodes' first record.
 
-use super::{TieredBackend, client::unavailable};
+use super::{TieredBackend, backend::has_code, client::unavailable};
 use crate::quorum::search::{entries_path, entry_page, other_release, sources_path};
 use cretoai_client::Answer;
 use cretoai_entry::{EntryPage, EntryView, SourceList};
@@ -156,10 +156,7 @@ impl TieredBackend {
         let records = Pager::new(search).records();
         let includes_topic = |topic: &str| search.may_match_topic(topic);
         let response = self.archived_content(path, records, includes_topic).await?;
-        if response
-            .problem()
-            .is_some_and(|problem| matches!(&*problem.code, "bad_query" | "no_such_path"))
-        {
+        if has_code(&response, "bad_query") {
             return Err(other_release("the release of the history reader lacks this query"));
         }
         Ok(response)

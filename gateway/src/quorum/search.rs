@@ -100,7 +100,7 @@ impl QuorumBackend {
         let (is_unknown, is_indexing) = (AtomicBool::new(false), AtomicBool::new(false));
         let parse = |response: Answer| {
             match response.problem().map(|problem| problem.code).as_deref() {
-                Some("bad_query" | "no_such_path") => is_unknown.store(true, Relaxed),
+                Some("bad_query") => is_unknown.store(true, Relaxed),
                 Some("indexing") => is_indexing.store(true, Relaxed),
                 _ => {}
             }
@@ -121,6 +121,6 @@ impl QuorumBackend {
 /// The refusal of a query that needs the gateway's release.
 pub(crate) fn other_release(detail: &str) -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
-        .fix("finish the upgrade, or search by topic, subject, sender, sha256 and time")
+        .fix("finish the upgrade")
         .retry_after_ms(60_000)
 }

@@ -99,7 +99,7 @@ async fn posted_read_has_the_rights_and_the_record_of_its_get() {
     let is_loaded = async || get(&gateway, "reader-get", "/v1/status").await.status == 200;
     until_true("the tokens", is_loaded).await;
     let digest = "a".repeat(64);
-    // These nodes cannot scan, so the count and the export have a mistake that their routes report.
+    // The count and the export have a mistake that their routes report.
     let reads = [
         ("/v1/entries", "limit=1", 200),
         ("/v1/counts", "top=0", 400),

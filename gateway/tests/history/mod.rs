@@ -7,16 +7,17 @@ use crate::world::{
 };
 use axum::{
     Json,
-    http::{Request, StatusCode, Uri},
+    http::{Request, Uri},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{NodeStatus, PayloadStatus, Place, RecordPage};
 use cretoai_control::tls::server_config;
-use cretoai_entry::{EntryPage, EntryView};
+use cretoai_entry::{Counts, EntryPage, EntryView};
 use cretoai_erasure::{COUNT_HEADER, OrderList};
 use cretoai_http_api::{ApiError, history::HistoryRange};
 use cretoai_serve::{Limits, Listener, Watch};
 use cretoai_types::{Hash, Outcome, Proposal, PublicKey, Sequence, View, encode};
+use serde_json::json;
 use std::{
     ops::RangeInclusive,
     sync::{
@@ -168,13 +169,15 @@ async fn with_archive(world: &World, held: RangeInclusive<u64>) -> (Gateway, wat
             let proposal = Proposal { sequence, prev, time_ms, origin_view, cut: Vec::new() };
             return (header, encode(&proposal)).into_response();
         }
+        let entries: Vec<_> =
+            (from..=to).map(|sequence| EntryView { sequence, ..Default::default() }).collect();
         if uri.path() == "/v1/scan" {
-            let unknown = ApiError::new(StatusCode::NOT_FOUND, "no_such_path", "as in 0.3");
-            return (header, unknown).into_response();
+            let mut counts = Counts::default();
+            counts.complete = true;
+            let page = json!({ "entries": entries, "counts": counts, "fields": {} });
+            return (header, Json(page)).into_response();
         }
         if uri.path() == "/v1/entries" {
-            let entries =
-                (from..=to).map(|sequence| EntryView { sequence, ..Default::default() }).collect();
             let page = EntryPage { entries, next: None, from, to, complete: true, warning: None };
             return (header, Json(page)).into_response();
         }
@@ -325,7 +328,6 @@ async fn reader_that_lacks_an_erasure_order_returns_nothing_that_it_hides() {
                 Json(RecordPage { records: records[..1].to_vec(), next: 2, newest: None })
                     .into_response()
             }
-            "/v1/scan" => ApiError::no_such_path("searches").into_response(),
             _ => Json(&archived).into_response(),
         };
         (headers, body).into_response()

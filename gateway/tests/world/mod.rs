@@ -27,6 +27,7 @@ use cretoai_http_api::{
     Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, unix_ms, unknown_payload,
 };
 use cretoai_intake::Rules;
+use cretoai_search::{Goal, ListedEntry, Scan, Scanned};
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochPin, EpochStep, Genesis,
@@ -459,6 +460,20 @@ impl ReadBackend for Node {
         let entries: Vec<_> = entries.filter(|_| self.manner != Manner::Denies).collect();
         let next = entries.last().filter(|last| last.sequence < search.to).map(EntryView::cursor);
         ready(Ok(Found { entries, next, ..Found::default() }))
+    }
+
+    /// The entries of a search. A scan with another goal or with a selection finds nothing.
+    fn scan(&self, scan: Scan) -> BackendFuture<'_, Scanned> {
+        if scan.goal != Goal::Entries || scan.search.event.selection.is_some() {
+            return ready(Ok(Scanned::default()));
+        }
+
+        async move {
+            let Found { entries, next, .. } = self.search(scan.search).await?;
+            let entries = entries.into_iter().map(ListedEntry::from).collect();
+            Ok(Scanned { entries, next, ..Scanned::default() })
+        }
+        .boxed()
     }
 
     fn records(

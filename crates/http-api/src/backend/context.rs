@@ -170,9 +170,6 @@ pub(crate) struct SharedState {
     /// The earliest time for the next *marker*. A period can be proved complete only once a later
     /// record exists, so the server writes such a payload on request to close a period.
     pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
-    /// Until this time, in Unix milliseconds, the backend is assumed not to support *scans*, a kind
-    /// of search that older nodes lack during an upgrade.
-    pub(crate) without_scans_ms: AtomicU64,
     /// Whether an auditor's monitor has requested an anchor, which is a record's hash and time.
     /// From then on, the proof of a period reaches further by default, so that it includes an
     /// anchor.
@@ -194,7 +191,6 @@ impl SharedState {
             streams: Arc::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),
             next_marker: tokio::time::Instant::now().into(),
-            without_scans_ms: AtomicU64::new(0),
             is_monitored: false.into(),
             chain_id: OnceLock::new(),
         }

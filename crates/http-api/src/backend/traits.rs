@@ -72,14 +72,11 @@ pub trait ReadBackend: Send + Sync {
     fn search(&self, search: Search) -> BackendFuture<'_, Found>;
 
     /// Returns one page of a *scan*, a search whose page ends after a fixed number of examined
-    /// entries, so that honest nodes return equal pages. The default is the 404 by which a caller
-    /// learns that the backend has no scans.
-    fn scan(&self, _scan: Scan) -> BackendFuture<'_, Scanned> {
-        ready(Err(ApiError::no_such_path("searches without q"))).boxed()
-    }
+    /// entries, so that honest nodes return equal pages.
+    fn scan(&self, scan: Scan) -> BackendFuture<'_, Scanned>;
 
     /// Returns true if a search may be served by scans where that is faster. A node must not do
-    /// that, because gateways of 0.3 compare the pages of its searches.
+    /// that, because gateways compare the pages of its searches.
     fn prefers_scans(&self) -> bool {
         false
     }

@@ -173,9 +173,7 @@ impl Api {
         }
         advice.extend(page.unrecognized.into_iter().flatten());
 
-        // Probes need *scans*, a kind of search that older nodes reject. `has_scans` is false for a
-        // while after such a rejection.
-        if !page.has_from && self.has_scans() {
+        if !page.has_from {
             let deadline = page.started + DEADLINE;
             advice.extend(self.probe(search, page.is_empty, deadline).await);
             if !page.is_count {

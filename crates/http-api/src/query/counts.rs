@@ -124,8 +124,8 @@ async fn count(
     let (scanned, (lacking, unrecognized)) = join(counting, checks).await;
 
     let (scanned, unchecked) = match scanned {
-        // A filter on the event time needs a second scan, for the events that name no time. Older
-        // nodes reject that scan, and it may need further records, so this retries without it.
+        // A filter on the event time needs a second scan, for the events that name no time. That
+        // scan may need records that cannot be read, so this retries without it.
         Err(_) if untimed.is_some() => {
             let message = "the server could not count the events that name no event time";
             let unchecked = Notice::new("fields_unchecked", message);

@@ -13,20 +13,14 @@
 //! An event that is too large for one write is stored in *parts*, which have to be read and joined
 //! before its fields can be derived. Each page may do only a bounded amount of that work.
 
-use crate::{
-    backend::context::{Api, unix_ms},
-    http::error::ApiError,
-};
+use crate::{backend::context::Api, http::error::ApiError};
 use axum::http::StatusCode;
 use cretoai_entry::{EntryDetails, EntryView};
 use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search, column_values};
 use cretoai_serve::CancelOnDrop;
 use serde::Serialize;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
 
 /// The most bytes of large events that one page reads for their fields. Further events show the
@@ -42,8 +36,6 @@ const BATCH: usize = 64;
 const BATCH_BYTES: usize = 16 << 10;
 /// A search with at least this `limit` is cheaper as a scan, for which the nodes derive no fields.
 const LISTING_LIMIT: usize = 500;
-/// How long searches do without scans after the backend has rejected one.
-const SCAN_BACKOFF_MS: u64 = 10_000;
 
 /// The warning for `Matches::is_other_version`. The *history reader* is the server that searches
 /// old records in the archive.
@@ -128,27 +120,10 @@ impl LoadedEntry {
 }
 
 impl Api {
-    /// Returns false for a while after the backend has rejected a scan, as it may during an
-    /// upgrade.
-    pub(crate) fn has_scans(&self) -> bool {
-        self.without_scans_ms.load(Relaxed) <= unix_ms()
-    }
-
-    /// Returns whether `error` says that the backend supports no scans, and if so suspends them.
-    pub(crate) fn note_scan_failure(&self, error: &ApiError) -> bool {
-        // A gateway reports `older_nodes` if too few nodes understand the request. A backend
-        // without any scans reports `no_such_path`.
-        let is_unknown = matches!(error.code(), "older_nodes" | "no_such_path");
-        if is_unknown {
-            self.without_scans_ms.store(unix_ms() + SCAN_BACKOFF_MS, Relaxed);
-        }
-        is_unknown
-    }
-
     /// Serves a search by a scan if it needs one, or if that is faster. Returns `None` if the
     /// caller should search by postings instead.
     async fn try_scan(&self, search: &Search) -> Result<Option<Matches>, ApiError> {
-        // A query (the parameter `q`) always runs as a scan, so its failure has no fallback.
+        // Only a scan evaluates a query (the parameter `q`).
         if search.event.query.is_some() {
             return self.scan_entries(search).await.map(Some);
         }
@@ -156,8 +131,7 @@ impl Api {
         // For other filters a scan is only an optimization, and only a gateway prefers it. A node
         // never does, because gateways compare the pages of its searches, which must end where
         // those of other nodes do.
-        let may_scan = self.ledger.prefers_scans() && self.has_scans();
-        if !may_scan {
+        if !self.ledger.prefers_scans() {
             return Ok(None);
         }
 
@@ -165,7 +139,7 @@ impl Api {
         let selective_keys = [&search.subject, &search.sha256, &search.event.actor];
         let is_selective = selective_keys.iter().any(|key| key.is_some());
         let is_bulk_listing = search.limit >= LISTING_LIMIT && !is_selective;
-        let scanned = if search.needs_scan() {
+        if search.needs_scan() {
             // Some filter has no postings.
             self.scan_entries(search).await.map(Some)
         } else if is_bulk_listing {
@@ -174,12 +148,6 @@ impl Api {
             self.scan_dense(search).await
         } else {
             Ok(None)
-        };
-
-        match scanned {
-            // The backend has no scans, but postings give the same matches.
-            Err(error) if self.note_scan_failure(&error) => Ok(None),
-            result => result,
         }
     }
 

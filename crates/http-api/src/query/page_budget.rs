@@ -28,8 +28,8 @@ const MIN_BUDGET: u64 = 1 << 12;
 /// A node ends a page with this budget in time, even if it has to read every event.
 pub(crate) const MAX_BUDGET: u64 = 1 << 19;
 /// The limit for a *large* page, one whose budget exceeds [`MAX_BUDGET`]. It is cheap as long as
-/// the index decides the matches. But it may run into records that have to be read, and older
-/// servers reject it. So if it fails or times out, it is repeated with a smaller budget.
+/// the index decides the matches. But it may run into records that have to be read. So if it
+/// fails or times out, it is repeated with a smaller budget.
 pub(crate) const MAX_LARGE_BUDGET: u64 = 1 << 25;
 /// The timeout of a large page. It is longer than a page of the history reader normally takes, and
 /// than the delay after which a gateway tries another node.
@@ -66,8 +66,7 @@ fn next_budget_up_to(limit: u64, Scan { search, budget, .. }: &Scan, elapsed: Du
 pub(crate) struct PageSizer {
     /// When the work on the response began. `SEARCH_DEADLINE` counts from then.
     pub(crate) started: Instant,
-    /// The largest budget. It drops to [`MAX_BUDGET`] once a large page has failed, or nodes of
-    /// another release have responded.
+    /// The largest budget. It drops to [`MAX_BUDGET`] once a large page has failed.
     limit: u64,
     /// The budget with which a large page is repeated.
     fallback: u64,
@@ -116,10 +115,6 @@ impl PageSizer {
         };
 
         self.has_page = true;
-        // Nodes of another release have responded, and those may reject a large page.
-        if page.is_other_revision {
-            self.limit = MAX_BUDGET;
-        }
         scan.budget = next_budget_up_to(self.limit, scan, page_started.elapsed());
         self.fallback = scan.budget.min(MAX_BUDGET);
         Ok(Some(page))

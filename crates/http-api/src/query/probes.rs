@@ -265,20 +265,9 @@ impl Api {
 
     /// Returns which of the filtered fields each topic has in its newest events.
     pub(crate) async fn sample_fields(&self, search: &Search) -> Result<Scanned, ApiError> {
-        // `note_scan_failure` suspends all scans for a while if the nodes seem too old for them.
-        // But older nodes also reject a query in the newer (extended) syntax although they can
-        // scan, so such a failure is not reported to it.
-        let is_extended = search.event.query.as_ref().is_some_and(|query| query.is_extended());
         let search = Search { descending: true, skip_parts: false, ..search.clone() };
         let scan = Scan { search, goal: Goal::Fields, budget: SAMPLE_BUDGET };
-        let page = self.scan(&scan).await;
-        if let Err(error) = &page
-            && !is_extended
-        {
-            self.note_scan_failure(error);
-        }
-
-        let mut sample = page?;
+        let mut sample = self.scan(&scan).await?;
         self.ignore_file_entries(&scan.search, &mut sample).await?;
         Ok(sample)
     }
@@ -330,9 +319,6 @@ impl Api {
             return Some(Vec::new());
         }
 
-        if !self.has_scans() {
-            return None;
-        }
         let page = timeout(SAMPLE_TIME, self.sample_own_fields(search)).await.ok()?.ok()?;
         // Other topics have filled the sample.
         if page.fields.is_empty() && page.next.is_some() {

@@ -232,15 +232,14 @@ impl Api {
     }
 
     /// Returns the advice for the first response to a search, or `None` if the entries could not be
-    /// examined. Without `is_enabled`, nothing is examined and the list is empty. The same holds
-    /// while scans are suspended because older nodes have rejected one.
+    /// examined. Without `is_enabled`, nothing is examined and the list is empty.
     pub(crate) async fn unrecognized_advice(
         &self,
         search: &Search,
         counted: &[Field],
         is_enabled: bool,
     ) -> Option<Vec<Notice>> {
-        if !is_enabled || !self.has_scans() {
+        if !is_enabled {
             return Some(Vec::new());
         }
         self.examine_sources(search, counted, Instant::now() + SEARCH_TIME).await.ok()
