@@ -21,9 +21,9 @@ use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{ANONYMOUS, EntryView, Metadata, SourceList};
 use cretoai_http_api::{
-    ACCEPT_UNEVALUATED, ApiError, AuthenticatedGateway, BackendFuture, Backends, Description,
-    Found, Layered, Located, Lookup, Progress, RELAYED, ReadBackend, Search, Submitted, TopicGrant,
-    WriteBackend, api_router, cancel_on_drop, unknown_payload,
+    ApiError, AuthenticatedGateway, BackendFuture, Backends, Description, Found, Layered, Located,
+    Lookup, Progress, RELAYED, ReadBackend, Search, Submitted, TopicGrant, WriteBackend,
+    api_router, cancel_on_drop, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_search::{Cancellation, Scan, Scanned};
@@ -623,20 +623,15 @@ async fn unevaluated_events_are_counted_in_a_page_and_fail_an_export() {
     assert!(page["warning"].is_string());
     assert_eq!(page["warningCodes"], json!(["unevaluated"]));
     finding(Vec::new(), 2).get("/v1/export").await.assert_error(400, "budget on 2 events");
-    // A gateway compares this page with those of earlier releases.
+    // A gateway compares this page with those of nodes of 0.9.
     let ordinary = json!({ "entries": [], "from": 1, "to": 1, "complete": true });
     assert_eq!(finding(Vec::new(), 0).get("/v1/entries").await.json, ordinary);
 }
 
 #[tokio::test]
-async fn unevaluated_events_are_refused_to_a_gateway_that_would_hide_them() {
-    let path = "/v1/entries?actor=ada&fieldsVersion=3";
-    let refusal = finding(Vec::new(), 2).get(path).await;
-    refusal.assert_error(400, "budget on 2 events");
-    assert!(refusal.text.contains("bad_parameter"), "{}", refusal.text);
-    assert_eq!(finding(Vec::new(), 0).get(path).await.status, 200);
-    let marked = Request::get(path).header(ACCEPT_UNEVALUATED, "true").body(Body::empty());
-    assert_eq!(finding(Vec::new(), 2).send(marked.unwrap()).await.json["unevaluated"], 2);
+async fn search_that_names_the_version_of_the_profiles_counts_unevaluated_events() {
+    let page = finding(Vec::new(), 2).get("/v1/entries?actor=ada&fieldsVersion=3").await.json;
+    assert_eq!(page["unevaluated"], 2);
 }
 
 #[tokio::test]

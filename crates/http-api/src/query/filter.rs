@@ -29,7 +29,7 @@ use crate::{
 };
 use axum::{
     extract::Query,
-    http::{HeaderMap, StatusCode, Uri},
+    http::{StatusCode, Uri},
 };
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
@@ -44,6 +44,8 @@ use utoipa::IntoParams;
 
 /// The header by which a gateway says that it tells its client the number of *unevaluated* events,
 /// those that were too costly to read in full and so may be missing from a result.
+///
+/// No server of this release reads it. One of 0.9 refuses a page with such events without it.
 pub const ACCEPT_UNEVALUATED: &str = "x-creto-accept-unevaluated";
 const DEFAULT_LIMIT: usize = 100;
 /// The most `field` parameters. Each is evaluated for every entry that is examined.
@@ -301,8 +303,8 @@ impl Filter {
     /// Fails if the request demands a `fieldsVersion` or a `revision` under which this server would
     /// find other matches.
     fn check_release(&self) -> Result<(), ApiError> {
-        // Both errors have the code `bad_query`. An older release rejects an unknown parameter with
-        // the same code, so a gateway handles the two cases alike.
+        // Both errors have the code `bad_query`, as an unknown parameter does. A gateway takes that
+        // code to mean that this server runs another release.
         if self.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
             let detail =
                 format!("the source profiles of this server have version {FIELDS_VERSION}");
@@ -311,32 +313,17 @@ impl Filter {
                 .fix("run one release on all servers, or leave out fieldsVersion"));
         }
 
-        let is_other_revision = match &self.revision {
-            // An earlier revision is accepted. The gateway that sends it has no other request to
-            // fall back on, and accepts a page that was matched by either revision.
-            Some(text) => !text.parse().is_ok_and(|revision| (1..=REVISION).contains(&revision)),
-            // A version without a revision comes from a gateway that knows no revisions. It would
-            // accept the page of either release, so a query that they read differently is rejected.
-            None => {
-                self.fields_version.is_some()
-                    && self.query()?.is_some_and(|query| query.needs_revision())
-            }
-        };
-        if is_other_revision {
+        // An earlier revision is accepted. The gateway that sends it has no other request to fall
+        // back on, and accepts a page that was matched by either revision.
+        let is_accepted =
+            |text: &str| text.parse().is_ok_and(|revision: u8| (1..=REVISION).contains(&revision));
+        if self.revision.as_deref().is_some_and(|text| !is_accepted(text)) {
             let detail = format!("the queries of this server have revision {REVISION}");
             return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
                 .field("revision")
-                .fix("run one release on all servers, or leave out fieldsVersion and revision"));
+                .fix("run one release on all servers, or leave out revision"));
         }
         Ok(())
-    }
-
-    /// Returns whether the request comes from an old gateway, which would show a page with
-    /// unevaluated events as complete. An event is *unevaluated* if it exceeded a profile's work
-    /// limit or a *bound* of decoding (its length or depth). Such a gateway sends `fieldsVersion`,
-    /// but not the header `ACCEPT_UNEVALUATED`.
-    pub(crate) fn hides_unevaluated(&self, headers: &HeaderMap) -> bool {
-        self.fields_version.is_some() && !headers.contains_key(ACCEPT_UNEVALUATED)
     }
 
     /// Marks the filter as one whose search keeps all rules and profiles, as a count needs.
@@ -403,21 +390,6 @@ impl Filter {
         Ok(profiles)
     }
 
-    /// Returns whether an event that is too long or too deeply nested to decode in full (it exceeds
-    /// a *bound*) counts as evaluated. The matches are the same either way; only the number of
-    /// unevaluated events differs.
-    ///
-    /// It does on request, and for a gateway of an earlier revision. Such a gateway blames a
-    /// profile for every unevaluated event, and compares the page with those of nodes that know no
-    /// bounds.
-    fn ignores_bounds(&self) -> Result<bool, ApiError> {
-        /// The first revision that knows the bounds.
-        const FIRST_WITH_BOUNDS: u8 = 4;
-        let revision = self.revision.as_ref().and_then(|text| text.parse::<u8>().ok());
-        let is_earlier = revision.is_some_and(|revision| revision < FIRST_WITH_BOUNDS);
-        Ok(boolean("ignoreBounds", self.ignore_bounds.as_deref())? || is_earlier)
-    }
-
     /// Returns the rules of the server and of the request that the search needs. With `is_for_scan`
     /// (a count, a query `q`, or the order of event times) it may need any of them. Other searches
     /// need only those for the filtered fields.
@@ -436,7 +408,7 @@ impl Filter {
             rules.push(rule);
         }
 
-        // Unneeded rules are dropped, so that nodes that know no rules still understand the search.
+        // Unneeded rules are dropped, because any rule keeps a gateway from searching by postings.
         rules.retain(|rule| match rule.field {
             _ if is_for_scan => true,
             Field::Actor => self.actor.is_some(),
@@ -504,7 +476,7 @@ impl Filter {
             optional_fields: optional_fields(&self.optional),
             query,
             rules,
-            ignores_bounds: self.ignores_bounds()?,
+            ignores_bounds: boolean("ignoreBounds", self.ignore_bounds.as_deref())?,
             ..EventFilter::default()
         };
 
@@ -622,13 +594,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_ignored_on_request_and_for_an_earlier_gateway() {
-        for (query, expected) in [
-            ("/?q=a", false),
-            ("/?q=a&revision=4", false),
-            ("/?q=a&ignoreBounds=true", true),
-            ("/?q=a&revision=3", true),
-        ] {
+    fn bounds_are_ignored_only_on_request() {
+        for (query, expected) in
+            [("/?q=a", false), ("/?q=a&ignoreBounds=true", true), ("/?q=a&revision=3", false)]
+        {
             let filter = Filter::parse(&Uri::from_static(query), &mut []).unwrap();
             let search = filter.search(None, &Rules::default()).unwrap();
             let is_passed_on = search.parameters().iter().any(|(name, _)| *name == "ignoreBounds");

@@ -14,7 +14,6 @@
 //! before its fields can be derived. Each page may do only a bounded amount of that work.
 
 use crate::{backend::context::Api, http::error::ApiError};
-use axum::http::StatusCode;
 use cretoai_entry::{EntryDetails, EntryView};
 use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_search::{Cancellation, Fields, Found, ListedEntry, Mapping, Search, column_values};
@@ -46,18 +45,6 @@ pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run ano
 pub(crate) const UNEVALUATED_WARNING: &str = "some events are too long or too deeply wrapped to \
     decode, and are judged by the part that was read, or are left out because a source profile \
     exceeded its budget on them; try your own profiles with `cretoai fields`";
-
-/// Returns the error for a page with unevaluated events, if the caller is an old gateway that would
-/// present that page as complete. An event is *unevaluated* if deriving its fields exceeded a work
-/// limit.
-///
-/// The code is not `bad_query`, after which a gateway would try another request.
-pub(crate) fn unevaluated_error(count: u64) -> ApiError {
-    let detail = format!("a source profile exceeded its budget on {count} events");
-    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
-        .field("profile")
-        .fix("upgrade the gateway, or leave out fieldsVersion")
-}
 
 /// An entry with all its derived fields.
 #[derive(Serialize)]

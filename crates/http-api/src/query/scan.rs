@@ -21,7 +21,6 @@ use crate::{
     query::{
         counts::{GroupingParameters, grouping},
         filter::{Filter, bad, boolean},
-        matches::unevaluated_error,
         page_budget::{FIRST_BUDGET, MAX_BUDGET, MAX_LARGE_BUDGET},
         scan_form::ScanForm,
         search::{MAX_LIMIT, is_descending},
@@ -185,9 +184,6 @@ async fn scan_page(
     let mut repeated = [("by", &mut counted.by), ("groupBy", &mut counted.group_by)];
     let filter = Filter::parse_with(&uri, &mut single, &mut repeated)?;
 
-    // This is true for an old gateway, which would not tell its client about *unevaluated* events,
-    // those that were too costly to read in full. It gets an error instead of such a page.
-    let hides_unevaluated = filter.hides_unevaluated(&headers);
     // The rules say how fields such as the actor are derived from events. A scan keeps all of them,
     // and covers only the topics that the caller may read (`access`).
     let rules = api.rules();
@@ -243,9 +239,6 @@ async fn scan_page(
     // The scan has skipped a damaged record, so this page would differ from those of other nodes.
     if let Some(sequence) = unreadable {
         return Err(api.ledger.unreadable_error(sequence));
-    }
-    if hides_unevaluated && counts.unevaluated > 0 {
-        return Err(unevaluated_error(counts.unevaluated));
     }
 
     counts.from = scan.search.from;

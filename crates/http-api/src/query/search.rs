@@ -27,13 +27,13 @@ use crate::{
     query::{
         advice::{FirstPage, omissions},
         filter::{Filter, MAX_COLUMNS, bad, boolean, check_names},
-        matches::{Described, Matches, unevaluated_error},
+        matches::{Described, Matches},
         timeline::Position,
     },
 };
 use axum::{
     Extension,
-    http::{HeaderMap, Uri},
+    http::Uri,
     response::{IntoResponse, Response},
 };
 use cretoai_entry::{EntryPage, Lacking};
@@ -271,7 +271,6 @@ impl Api {
 async fn search_entries(
     mut api: Api,
     uri: Uri,
-    headers: HeaderMap,
     caller: Option<Extension<Caller>>,
     access: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
@@ -297,9 +296,6 @@ async fn search_entries(
     // `position` is both the order, by record or by event time, and the place to start in it.
     let position = filter.position(sort.as_deref())?;
     let now_ms = filter.now_ms()?;
-    // This is true for an old gateway, which would present a page with unevaluated events as
-    // complete. It gets an error instead of such a page.
-    let hides_unevaluated = filter.hides_unevaluated(&headers);
     // `echo` is the response header that names the syntax in which `q` was read.
     let echo = filter.echo()?;
     let grant = access.as_deref();
@@ -318,11 +314,6 @@ async fn search_entries(
 
     let page =
         retry_from_first(|| api.page(search.clone(), period, &position, grant, &column)).await?;
-    if let Some(count) = page.unevaluated
-        && hides_unevaluated
-    {
-        return Err(unevaluated_error(count.get()));
-    }
     // `with_chain` adds the id of the chain (the history) to which the cursor belongs, because a
     // restore from a backup reuses sequences.
     let response = api.json(caller, &api.with_chain(page))?;
