@@ -2,7 +2,7 @@
 
 use crate::{
     FIELDS_VERSION, Field, Listing, Query, REVISION, Selection, budget::Cancellation,
-    content::document::ATTRIBUTES,
+    content::document::ATTRIBUTES, fields::PREVIOUS_REVISION,
 };
 use cretoai_entry::Cursor;
 use cretoai_intake::{FieldRule, profile::Profile};
@@ -30,7 +30,7 @@ pub struct Search {
     pub sender: Option<String>,
     /// The digest, in lowercase hexadecimal.
     pub sha256: Option<String>,
-    /// The filters that 0.2 does not know.
+    /// The filters on what an event says.
     pub event: EventFilter,
     /// Whether events in parts pass the filters on content unread, for the caller to check.
     pub skip_parts: bool,
@@ -91,9 +91,7 @@ pub struct EventFilter {
     pub rules: Vec<FieldRule>,
     /// The server's own profiles, which a search carries likewise.
     pub profiles: Vec<Arc<Profile>>,
-    /// Whether nodes may match by the shipped profiles of any release.
-    pub accepts_any_version: bool,
-    /// Whether they may lack the corrections of [`REVISION`].
+    /// Whether nodes may lack the corrections of [`REVISION`].
     pub accepts_any_revision: bool,
     /// Whether an event counts as unevaluated only if an own profile exceeds its budget, and not if
     /// it exceeds a bound of decoding. The matches are the same.
@@ -113,26 +111,19 @@ impl EventFilter {
         self.since_ms.or(self.until_ms).map(|_| period)
     }
 
-    /// Whether it has a filter or a profile that 0.3 does not know.
-    #[must_use]
-    pub fn needs_profiles(&self) -> bool {
-        [&self.result, &self.target, &self.address].iter().any(|value| value.is_some())
-            || !self.profiles.is_empty()
-    }
-
     /// Whether the matches depend on derived fields.
     #[must_use]
     pub fn reads_fields(&self) -> bool {
-        [&self.actor, &self.action, &self.outcome].iter().any(|value| value.is_some())
+        let Self { actor, action, outcome, result, target, address, .. } = self;
+        [actor, action, outcome, result, target, address].iter().any(|value| value.is_some())
             || self.period().is_some()
-            || self.needs_profiles()
+            || !self.profiles.is_empty()
     }
 
     /// Whether its query names [`FIELDS_VERSION`], so that other releases refuse it.
-    #[must_use]
-    pub fn is_versioned(&self) -> bool {
+    fn is_versioned(&self) -> bool {
         let names_attribute = self.values.iter().any(|(path, _)| path.starts_with(ATTRIBUTES));
-        (self.reads_fields() || names_attribute) && !self.accepts_any_version
+        self.reads_fields() || names_attribute
     }
 
     /// Whether its query names [`REVISION`], so that other releases refuse it.
@@ -146,13 +137,13 @@ impl EventFilter {
         matches!(self.selection, Some(Selection::Unrecognized { .. }))
     }
 
-    /// The revision that its query names. One that need not be the newest still demands the first
-    /// for a selection, and for a form that 0.4 would misread.
+    /// The value of the parameter `revision`. Unless `is_revised`, nodes of the previous release
+    /// accept it too.
     pub(crate) fn revision(&self, is_revised: bool) -> Option<String> {
-        let needs_first = self.accepts_any_revision
-            && (self.selection.is_some()
-                || self.query.as_ref().is_some_and(|query| query.needs_revision()));
-        is_revised.then_some(REVISION).or(needs_first.then_some(1)).map(|it| it.to_string())
+        if is_revised {
+            return Some(REVISION.to_string());
+        }
+        self.query.is_some().then(|| PREVIOUS_REVISION.to_string())
     }
 
     /// Whether a filter needs the event itself.
@@ -235,13 +226,7 @@ impl Search {
     #[must_use]
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
         let event = self.event.clone();
-        // Older servers refuse the parameter, which tells a gateway that they need an upgrade.
-        let compares = event.selection == Some(Selection::KqlDifferences);
-        let extended = event.query.as_ref().filter(|query| query.is_extended() || compares);
-        // Releases that lack this parameter refuse the revision too.
-        let ignores_bounds = event.ignores_bounds && event.is_revised();
         let single = [
-            ("syntax", extended.map(|query| query.syntax().name().to_owned())),
             ("from", Some(self.from.to_string())),
             ("to", Some(self.to.to_string())),
             ("subject", self.subject.clone()),
@@ -261,11 +246,12 @@ impl Search {
             ("contains", event.contains),
             ("envelopeOnly", event.is_envelope_only.then(|| "true".into())),
             ("q", event.query.as_ref().map(|query| query.text.clone())),
+            ("syntax", event.query.as_ref().map(|query| query.syntax().name().to_owned())),
             ("dateZone", event.query.as_ref().and_then(|query| query.zone_name())),
             ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("select", event.selection.map(|selection| selection.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),
-            ("ignoreBounds", ignores_bounds.then(|| "true".into())),
+            ("ignoreBounds", event.ignores_bounds.then(|| "true".into())),
             ("revision", self.event.revision(self.event.is_revised())),
             ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];

@@ -5,8 +5,10 @@ use crate::world::{
     Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned, Sheds, Starting},
     World, gateway, server,
 };
+use axum::{http::StatusCode, response::IntoResponse};
 use cretoai_client::Answer;
 use cretoai_entry::EntryPage;
+use cretoai_http_api::ApiError;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -78,7 +80,12 @@ async fn search_by_a_field_says_so_if_the_nodes_have_other_profiles() {
     assert!(!warns("actor=ada").await);
     world.downgrade();
     assert!(warns("actor=ada").await && !warns("subject=a/b&related=true").await);
-    assert_eq!(get("result=denied").await.problem().unwrap().code, "older_nodes");
+    assert!(warns("result=denied").await && warns("q=actor:ada").await);
+
+    // The nodes cannot read the query at any revision.
+    let unknown = ApiError::new(StatusCode::BAD_REQUEST, "bad_query", "a parameter is unknown");
+    world.serve_scans(move |_, _| unknown.clone().into_response());
+    assert_eq!(get("q=actor:ada").await.problem().unwrap().code, "older_nodes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

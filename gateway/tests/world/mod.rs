@@ -27,7 +27,7 @@ use cretoai_http_api::{
     Progress, ReadBackend, Search, Submitted, WriteBackend, api_router, unix_ms, unknown_payload,
 };
 use cretoai_intake::Rules;
-use cretoai_search::{Goal, ListedEntry, Scan, Scanned};
+use cretoai_search::{Goal, ListedEntry, REVISION, Scan, Scanned};
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochPin, EpochStep, Genesis,
@@ -140,7 +140,7 @@ struct Shared {
     ahead_ms: AtomicI64,
     /// How long the nodes take to say that there is no record, in milliseconds.
     hesitation: AtomicU64,
-    /// Whether the nodes are of a release that ignores `vertex` and refuses `fieldsVersion`.
+    /// Whether the nodes are of a release that ignores `vertex` and refuses this `revision`.
     older: AtomicBool,
     /// Without it, the nodes know no scans.
     scans: Mutex<Option<ScanHandler>>,
@@ -602,7 +602,8 @@ async fn dated(
     next: Next,
 ) -> Response {
     if shared.older.load(Ordering::SeqCst) {
-        let uri = request.uri().to_string().replace("fieldsVersion=", "unknown=");
+        let uri =
+            request.uri().to_string().replace(&format!("revision={REVISION}"), "revision=255");
         *request.uri_mut() = uri.parse().unwrap();
     }
     if let Some(client) = request.headers().get("x-forwarded-for") {
@@ -967,7 +968,7 @@ impl World {
         self.shared.hesitation.store(milliseconds, Ordering::SeqCst);
     }
 
-    /// Makes the nodes behave like a release that ignores `vertex` and refuses `fieldsVersion`.
+    /// Makes the nodes behave like a release that ignores `vertex` and refuses this `revision`.
     pub fn downgrade(&self) {
         self.shared.older.store(true, Ordering::SeqCst);
     }

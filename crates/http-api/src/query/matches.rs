@@ -160,34 +160,19 @@ impl Api {
 
     /// Returns the backend's page of a search by postings.
     ///
-    /// A search demands that nodes match as this release does: with the same *version* of the
-    /// shipped profiles, and with its *revision*, which counts the corrections within a version.
-    /// During an upgrade too few nodes may do so, and the error is `older_nodes`. The search is
-    /// then repeated without the revision, and then without the version, and gets a warning.
+    /// A search that reads events (`is_revised`) demands this release's *revision*, which counts the
+    /// corrections of the shipped profiles. During an upgrade too few nodes may have it, and the
+    /// error is `older_nodes`. The search is then repeated without that demand, and gets a warning.
     pub(crate) async fn search_once(&self, search: &Search) -> Result<Matches, ApiError> {
-        let mut search = search.clone();
-        let mut is_other_version = false;
-        let mut found = self.ledger.search(search.clone()).await;
-
-        // `is_revised` and `is_versioned` say that the search demands the revision or the version.
-        // Each becomes false once its `accepts_any_*` flag is set, so there are at most two
-        // retries.
-        while found.as_ref().is_err_and(|error| error.code() == "older_nodes") {
-            let event = &mut search.event;
-            // Nodes of an earlier version may not know the filters that need profiles.
-            let can_drop_version = event.is_versioned() && !event.needs_profiles();
-            if event.is_revised() {
-                event.accepts_any_revision = true;
-            } else if can_drop_version {
-                event.accepts_any_version = true;
-            } else {
-                break;
-            }
-            found = self.ledger.search(search.clone()).await;
-            is_other_version = true;
+        match self.ledger.search(search.clone()).await {
+            Err(error) if error.code() == "older_nodes" && search.event.is_revised() => {}
+            found => return Ok(Matches { found: found?.convert(), is_other_version: false }),
         }
 
-        Ok(Matches { found: found?.convert(), is_other_version })
+        let mut search = search.clone();
+        search.event.accepts_any_revision = true;
+        let found = self.ledger.search(search).await?;
+        Ok(Matches { found: found.convert(), is_other_version: true })
     }
 
     /// Returns the rules and profiles that derive fields: those of the search and of the server.

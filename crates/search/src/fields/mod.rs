@@ -32,10 +32,12 @@ use std::{
 /// and the version in [`crate::SUMMARY_FORMAT`]. Of two releases, one always has a weak quorum.
 pub const FIELDS_VERSION: u8 = 3;
 
-/// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]; 0.4 has none. If too
-/// few nodes accept it, a gateway asks again with the least that can read the query, and warns its
-/// caller.
+/// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]. If too few nodes accept
+/// it, a gateway asks again without demanding it, and warns its caller.
 pub const REVISION: u8 = 6;
+
+/// The revision of 0.9, whose servers refuse some queries that name none.
+pub(crate) const PREVIOUS_REVISION: u8 = 5;
 
 /// The attributes in which an entry whose event is in parts carries the fields that the intake
 /// derived. They stand in where the parts cannot be read.

@@ -14,17 +14,14 @@ const MAX_TERMS: usize = 1_024;
 /// Each term of a list such as `name:(1 OR 2)` has its own copy of the name.
 const MAX_NAME_BYTES: usize = BASE_TERMS * MAX_VALUE_BYTES;
 
-/// The limits of release 0.5. The budgets of scans are sized for a query within them.
+/// The budgets of scans are sized for a query with at most this many terms.
 pub(super) const BASE_TERMS: usize = 64;
-const BASE_BYTES: usize = 2_048;
-const BASE_DEPTH: usize = 16;
 
 /// How much of the limits a query has used so far.
 #[derive(Default)]
 pub(super) struct Usage {
     terms: Cell<usize>,
     name_bytes: Cell<usize>,
-    depth: Cell<usize>,
 }
 
 impl Usage {
@@ -57,23 +54,17 @@ impl Usage {
         Ok(())
     }
 
-    /// Returns the depth inside a group or a negation.
-    pub(super) fn descend(&self, at: &str, depth: usize) -> Result<usize, Err<Mistake>> {
-        if depth == MAX_DEPTH {
-            return Err(mistake(at, format!("a query is nested at most {MAX_DEPTH} deep")));
-        }
-        self.depth.update(|deepest| deepest.max(depth + 1));
-        Ok(depth + 1)
-    }
-
     pub(super) fn terms(&self) -> usize {
         self.terms.get()
     }
+}
 
-    /// Whether servers of 0.5 refuse the text for its size.
-    pub(super) fn exceeds_base(&self, text: &str) -> bool {
-        text.len() > BASE_BYTES || self.terms() > BASE_TERMS || self.depth.get() > BASE_DEPTH
+/// Returns the depth inside a group or a negation.
+pub(super) fn descend(at: &str, depth: usize) -> Result<usize, Err<Mistake>> {
+    if depth == MAX_DEPTH {
+        return Err(mistake(at, format!("a query is nested at most {MAX_DEPTH} deep")));
     }
+    Ok(depth + 1)
 }
 
 /// Checks the size of the name or the value that lies between `at` and `rest`.

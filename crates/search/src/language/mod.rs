@@ -74,9 +74,6 @@ impl FromStr for Syntax {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Notes {
     advice: Vec<Notice>,
-    needs_revision: bool,
-    /// Whether servers of 0.5 cannot read it.
-    is_extended: bool,
     terms: usize,
     /// The terms without a field that could be the name of a member.
     words: Vec<String>,
@@ -214,18 +211,6 @@ impl Query {
     /// Matches the entries that KQL judges otherwise, although it builds the same tree.
     pub(crate) fn kql_differences(&self) -> Option<&Expr<Test>> {
         self.comparison().differences.as_ref()
-    }
-
-    /// Whether it has a form that 0.4 accepts with an unrelated meaning, such as a CIDR.
-    #[must_use]
-    pub const fn needs_revision(&self) -> bool {
-        self.notes.needs_revision || self.notes.is_extended
-    }
-
-    /// Whether it needs a server of 0.6, because of its syntax, its size or its date math.
-    #[must_use]
-    pub const fn is_extended(&self) -> bool {
-        self.notes.is_extended
     }
 
     /// The factor by which it may cost more for each entry than the budgets of scans assume.

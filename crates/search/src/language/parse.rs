@@ -5,7 +5,7 @@
 
 use super::{
     Expr, Field, Notes, Number, Predicate, QueryClock, Test, date_math,
-    limits::{Usage, check_value},
+    limits::{Usage, check_value, descend},
     term::{FUNCTIONS, Limit, is_timestamp, range, term},
     token::{
         Literal, Mistake, NESTED_FIELD, Parsed, compared_name, field_name, keyword, literal,
@@ -35,7 +35,6 @@ pub(super) fn query(text: &str, clock: &QueryClock) -> Result<(Expr<Test>, Notes
     }
     let mut notes = notes.take();
     notes.terms = usage.terms();
-    notes.is_extended |= usage.exceeds_base(text);
     Ok((expr, notes))
 }
 
@@ -118,7 +117,7 @@ impl Grammar<'_> {
     }
 
     fn nested(self, at: &str) -> Result<Self, Err<Mistake>> {
-        Ok(Self { depth: self.usage.descend(at, self.depth)?, ..self })
+        Ok(Self { depth: descend(at, self.depth)?, ..self })
     }
 
     fn unary(self, input: &str) -> Parsed<'_, Expr<Test>> {
@@ -142,7 +141,6 @@ impl Grammar<'_> {
                 Err(mistake(rest.trim_start(), NESTED_FIELD))
             }
             Some((rest, raw)) => {
-                self.notes.borrow_mut().needs_revision |= !input[raw.len()..].starts_with(':');
                 check_value(input, &input[raw.len()..])?;
                 let name = unescape(input, raw)?;
                 if name.has_star() && !(raw == "*" && rest.starts_with('*')) {
@@ -183,18 +181,17 @@ impl Grammar<'_> {
         ))
     }
 
-    /// Notes what the spelling of a term's value tells.
+    /// Notes what the spelling of a term without a field tells.
     fn note(self, literal: &Literal) {
-        let is_network = literal.pieces.is_empty() && network(&literal.text).is_some();
-        match self.field {
-            None if is_network => {
-                let message =
-                    format!("a network needs a field; write address:\"{}\"", literal.text);
-                self.advise("network_without_field", message);
-            }
-            None => self.notes.borrow_mut().add_word(literal),
-            Some("contains" | "_exists_" | "message") => {}
-            Some(_) => self.notes.borrow_mut().needs_revision |= is_network,
+        if self.field.is_some() {
+            return;
+        }
+
+        if literal.pieces.is_empty() && network(&literal.text).is_some() {
+            let message = format!("a network needs a field; write address:\"{}\"", literal.text);
+            self.advise("network_without_field", message);
+        } else {
+            self.notes.borrow_mut().add_word(literal);
         }
     }
 
@@ -226,7 +223,6 @@ impl Grammar<'_> {
                 let length = unit.map_or(1, |unit| unit.end - unit.start);
                 let limit = time.map(|ms| Limit::Time(ms, length));
                 let limit = limit.or_else(|why| {
-                    self.notes.borrow_mut().is_extended = true;
                     let period = date_math::period(&literal.text, self.clock);
                     period.unwrap_or(Err(why)).map(Limit::Period)
                 });

@@ -283,18 +283,29 @@ fn any_text_that_both_grammars_accept_has_the_same_result_or_advice() {
 }
 
 #[test]
-fn nodes_are_told_the_syntax_only_if_earlier_releases_would_misread_or_refuse_the_query() {
-    let long = "a ".repeat(65);
-    for (text, syntax, expected) in [
-        ("a:b", Some(Syntax::Kql), Some("kql")),
-        ("a:b", Some(Syntax::Lucene), None),
-        ("t>now-1d", None, None),
-        ("t>now-1d/d", None, Some("lucene")),
-        (&long, None, Some("lucene")),
-    ] {
+fn nodes_are_told_the_syntax_of_each_query() {
+    for (syntax, expected) in
+        [(Some(Syntax::Kql), "kql"), (Some(Syntax::Lucene), "lucene"), (None, "lucene")]
+    {
         let mut search = Search::default();
-        search.event.query = Some(Query::parse_as(text, syntax, NOON_MS, parse_at).unwrap().into());
+        search.event.query =
+            Some(Query::parse_as("a:b", syntax, NOON_MS, parse_at).unwrap().into());
         let sent = search.parameters().into_iter().find(|(name, _)| *name == "syntax");
-        assert_eq!(sent.unzip().1.as_deref(), expected, "{text}");
+        assert_eq!(sent.unzip().1.as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn query_for_nodes_of_the_previous_release_names_their_revision_and_may_ignore_bounds() {
+    for syntax in [None, Some(Syntax::Kql)] {
+        let query = Query::parse_as("a:b", syntax, NOON_MS, parse_at).unwrap();
+        let mut search = Search::default();
+        search.event.query = Some(query.into());
+        search.event.accepts_any_revision = true;
+        search.event.ignores_bounds = true;
+
+        let sent = search.parameters();
+        assert!(sent.contains(&("revision", "5".into())), "{sent:?}");
+        assert!(sent.contains(&("ignoreBounds", "true".into())), "{sent:?}");
     }
 }

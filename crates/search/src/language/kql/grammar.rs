@@ -5,7 +5,7 @@
 
 use crate::language::{
     Expr,
-    limits::{Usage, check_value},
+    limits::{Usage, check_value, descend},
     token::{Literal, Mistake, Parsed, mistake},
 };
 use nom::Err;
@@ -199,7 +199,7 @@ type ParsedTerms<'a> = Parsed<'a, Expr<Term<'a>>>;
 
 impl Grammar<'_> {
     fn nested(self, at: &str) -> Result<Self, Err<Mistake>> {
-        Ok(Self { depth: self.usage.descend(at, self.depth)?, ..self })
+        Ok(Self { depth: descend(at, self.depth)?, ..self })
     }
 
     fn separated<'a>(

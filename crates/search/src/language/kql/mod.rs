@@ -23,8 +23,7 @@ pub(super) fn query(text: &str, clock: &QueryClock) -> Result<(Expr<Test>, Notes
     let usage = &Usage::of(text)?;
     let (terms, translator) = (grammar::parse(text, usage)?, Translator { clock, usage });
     let expr = terms.try_map(&mut |term| translator.term(term, false))?;
-    let mut notes = Notes { needs_revision: true, is_extended: true, ..Notes::default() };
-    notes.terms = usage.terms();
+    let mut notes = Notes { terms: usage.terms(), ..Notes::default() };
     for term in terms.leaves() {
         if let (None, Condition::Is(value)) = (&term.name, &term.condition) {
             notes.add_word(&value.literal);
