@@ -81,6 +81,8 @@ async fn search_by_a_field_says_so_if_the_nodes_have_other_profiles() {
     world.downgrade();
     assert!(warns("actor=ada").await && !warns("subject=a/b&related=true").await);
     assert!(warns("result=denied").await && warns("q=actor:ada").await);
+    let page: serde_json::Value = get("actor=ada").await.json().unwrap();
+    assert!(!page["adviceCodes"].to_string().contains("fields_unchecked"), "{page}");
 
     // The nodes cannot read the query at any revision.
     let unknown = ApiError::new(StatusCode::BAD_REQUEST, "bad_query", "a parameter is unknown");

@@ -174,11 +174,7 @@ pub async fn diagnose(
     let is_empty = api.recent_match(&search, None, is_thorough).await?.is_none();
     advice.extend(api.probe(&search, is_empty, Instant::now() + PROBE_TIME).await);
     // This is the check for unrecognized entries.
-    match api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await {
-        // Nodes of an older release cannot do this check. The others still work.
-        Err(error) if error.code() == "older_nodes" => {}
-        unrecognized => advice.extend(unrecognized?),
-    }
+    advice.extend(api.examine_sources(&search, counted, Instant::now() + PROBE_TIME).await?);
 
     let newest_sequence = check_named_topics(&api, &query, &everything, &mut advice).await?;
     let absent_fields = absent_fields(&api, &search, newest_sequence).await?;

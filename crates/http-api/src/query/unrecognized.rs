@@ -84,15 +84,14 @@ fn deadline_error() -> ApiError {
 }
 
 impl Api {
-    /// Fetches one page of a scan. Unlike [`Self::scan`], it does not fall back on older nodes,
-    /// which cannot select unrecognized entries.
+    /// Fetches one page of a scan with a fixed budget.
     async fn sample(
         &self,
         search: &Search,
         output: Goal,
         budget: u64,
     ) -> Result<Scanned, ApiError> {
-        self.ledger.scan(Scan { search: search.clone(), goal: output, budget }).await
+        self.scan(&Scan { search: search.clone(), goal: output, budget }).await
     }
 
     /// Returns the senders (authenticated clients) that have too many entries to run a custom
