@@ -403,11 +403,11 @@ async fn a_list_from_a_vertex_on_has_the_record_that_orders_it_meanwhile() {
 async fn a_list_from_a_vertex_on_is_refused_if_the_nodes_begin_elsewhere() {
     let world = World::new([Manner::Honest; 4]).await;
     (0..9).for_each(|number| world.decide(number));
-    world.downgrade();
+    world.ignore_parameters();
     let (_, gateway) = gateway(&world, &[]).await;
     let server = server(gateway.clients);
     let answer = server.get("/v1/records?vertex=2/5", Duration::from_secs(20)).await;
-    assert_eq!(answer.unwrap().problem().unwrap().code, "older_nodes");
+    assert_eq!(answer.unwrap().problem().unwrap().code, "no_agreement");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -263,7 +263,7 @@ impl ReadBackend for TieredBackend {
                 return live;
             }
             let response = self.history.get(&epochs_path(chain_id, from)).await?;
-            if has_code(&response, "unknown_chain") || has_code(&response, "no_such_path") {
+            if has_code(&response, "unknown_chain") {
                 return live;
             }
             decode(&response.octets().map_err(unavailable)?).map(Some).map_err(unavailable)

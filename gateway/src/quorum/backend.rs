@@ -19,7 +19,6 @@ use super::{
     spans,
 };
 use crate::{clear_text::ClearText, metrics::Metrics, rate_limit::IntakeAccount};
-use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{QuorumStatus, Role};
 use cretoai_entry::SourceList;
@@ -433,16 +432,16 @@ impl ReadBackend for QuorumBackend {
             // The vertex may be ordered while the nodes answer, so note the newest sequence before.
             let newest = *self.chain.newest().borrow();
             let newest = newest.ok_or_else(|| ApiError::not_ready("this gateway is stopping"))?;
-            let first_alone = |page: RecordPage, first| {
-                self.covers(&page, first, newest.0).then_some(RecordPage { next: 0, ..page })
+            let vote = |page: RecordPage, first| {
+                // A Byzantine node may name a record that has not reached the vertex.
+                let is_plausible =
+                    page.records.first().is_none_or(|record| self.reaches(record, lane, height));
+                let is_vote = is_plausible && self.covers(&page, first, newest.0);
+                is_vote.then_some(RecordPage { next: 0, ..page })
             };
             let path = format!("/v1/records?vertex={lane}/{height}&limit=1");
-            let page = self.read(&path, first_alone).await?;
-            match page.records.first() {
-                Some(record) if !self.reaches(record, lane, height) => Err(older_nodes()),
-                Some(record) => Ok(Sequence(record.sequence)),
-                None => Ok(newest.next()),
-            }
+            let page = self.read(&path, vote).await?;
+            Ok(page.records.first().map_or(newest.next(), |record| Sequence(record.sequence)))
         }
         .boxed()
     }
@@ -516,12 +515,4 @@ impl ReadBackend for QuorumBackend {
             ..NodeStatus::default()
         }
     }
-}
-
-/// The refusal when nodes of an older release ignore the parameter `vertex` of a list.
-fn older_nodes() -> ApiError {
-    let detail = "the nodes run a release that cannot find the record of a vertex";
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
-        .fix("upgrade the nodes, or list records with ?from= and compare their `lanes`")
-        .retry_after_ms(60_000)
 }

@@ -9,11 +9,7 @@ use cretoai_types::{PROTOCOL_3, Sequence, Topic};
 use std::sync::Arc;
 
 fn parse_orders(response: Answer) -> Option<OrderList> {
-    match response.problem() {
-        // A release without this route holds no order.
-        Some(problem) if problem.code == "no_such_path" => Some(OrderList::default()),
-        _ => response.json().ok(),
-    }
+    response.json().ok()
 }
 
 impl QuorumBackend {

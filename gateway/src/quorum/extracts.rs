@@ -56,10 +56,7 @@ impl QuorumBackend {
             return Ok(None);
         }
         let parse = |response: Answer| decode::<Vec<EpochStep>>(&response.octets().ok()?).ok();
-        match self.read_with(&epochs_path(chain_id, from), parse, |steps, _| Some(steps)).await {
-            Err(error) if ["unknown_chain", "no_such_path"].contains(&error.code()) => Ok(None),
-            steps => steps.map(Some),
-        }
+        self.read_with(&epochs_path(chain_id, from), parse, |steps, _| Some(steps)).await.map(Some)
     }
 
     /// The header of an epoch's last record. Its hash is certified, so one node suffices.
@@ -130,11 +127,7 @@ impl QuorumBackend {
             let body = response.octets().ok()?;
             let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
             let signed = signed.ok()?.ok()?;
-            if signed.genesis.chain_id() == chain_id {
-                return Some(Some(signed));
-            }
-            // A node of 0.1 ignores the parameter, and returns the only genesis that it serves.
-            (signed.genesis == self.chain.genesis).then_some(None)
+            (signed.genesis.chain_id() == chain_id).then_some(Some(signed))
         };
         self.find_at_any_node(&format!("/v1/genesis?chain={chain_id}"), 1, claim).await
     }

@@ -26,7 +26,7 @@ enum Checked {
     Ahead,
 }
 
-/// Verifies only the receipt's own certificate. Its epochs, which a node of 0.1 sends in any case,
+/// Verifies only the receipt's own certificate. A Byzantine node could attach any epochs, so they
 /// are dropped in favour of the gateway's.
 fn check(chain: &Chain, id: Hash, bytes: &[u8]) -> Option<Checked> {
     let mut receipt = Box::new(Receipt::decode(bytes).ok().filter(|it| it.leaf.payload == id)?);

@@ -34,7 +34,8 @@ impl PartialEq for JsonPage {
 #[derive(PartialEq)]
 enum Vote {
     Hash(Hash),
-    /// The response of a node before 0.5.
+    /// The response of a node that cannot list the values of columns as asked, because it has
+    /// another revision or rules of its own.
     Json(JsonPage),
 }
 

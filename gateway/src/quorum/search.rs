@@ -35,7 +35,7 @@ fn json<T: DeserializeOwned>(response: Answer) -> Option<T> {
     response.json().ok()
 }
 
-/// A page of a search, and its number of unevaluated events. Servers before 0.5 name none.
+/// A page of a search, and its number of unevaluated events. The JSON omits a count of 0.
 pub(crate) fn entry_page(response: Answer) -> Result<(EntryPage, u64), cretoai_client::Error> {
     #[derive(Deserialize)]
     struct Count {
@@ -50,7 +50,7 @@ impl QuorumBackend {
         // A node's page starts at the cursor's record, and must cover the range that it was asked.
         search.from = *Pager::new(&search).records().start();
         let covering = |(mut page, unevaluated): (EntryPage, u64), _| {
-            // Nodes of 0.2 derive no fields, and no node has this gateway's rules.
+            // Nodes of two revisions may derive different fields, and none has this gateway's rules.
             page.entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
             page.warning = None;
             (page.complete && (page.from, page.to) == (search.from, search.to))

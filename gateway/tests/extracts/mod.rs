@@ -57,18 +57,18 @@ async fn extract_needs_its_own_role_and_the_agreement_of_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn chain_is_unknown_only_if_a_node_says_so() {
-    for (manner, is_old, status) in
-        [(Manner::Honest, false, 404), (Manner::Full, false, 503), (Manner::Honest, true, 404)]
+    for (manner, sends_own, status) in
+        [(Manner::Honest, false, 404), (Manner::Full, false, 503), (Manner::Honest, true, 503)]
     {
         let world = World::restored([manner; 4], &[1]).await;
         (0..2).for_each(|number| world.decide(number));
-        if is_old {
-            world.downgrade();
+        if sends_own {
+            world.ignore_parameters();
         }
         let (_, gateway) = gateway(&world, &[]).await;
         let path = format!("/v1/genesis?chain={}", "7".repeat(64));
         let response = server(gateway.clients).get(&path, Duration::from_secs(60)).await.unwrap();
-        assert_eq!(response.status, status, "{manner:?}, {is_old}: {}", response.message());
+        assert_eq!(response.status, status, "{manner:?}, {sends_own}: {}", response.message());
     }
 }
 

@@ -140,8 +140,10 @@ struct Shared {
     ahead_ms: AtomicI64,
     /// How long the nodes take to say that there is no record, in milliseconds.
     hesitation: AtomicU64,
-    /// Whether the nodes are of a release that ignores `vertex` and refuses this `revision`.
+    /// Whether the nodes are of the previous release, which refuses this one's `revision`.
     older: AtomicBool,
+    /// Whether the nodes ignore `vertex` in a list of records, and `chain` in a request for a genesis.
+    ignores_parameters: AtomicBool,
     /// Without it, the nodes know no scans.
     scans: Mutex<Option<ScanHandler>>,
     /// The erasure orders of pruned records, which a node lists only without `from`.
@@ -528,7 +530,7 @@ impl ReadBackend for Node {
 
     /// Each record orders one vertex of each lane.
     fn ordered(&self, _: NodeId, height: Height) -> BackendFuture<'_, Sequence> {
-        if self.shared.older.load(Ordering::SeqCst) {
+        if self.shared.ignores_parameters.load(Ordering::SeqCst) {
             return ready(self.first());
         }
         let newest = self.shared.chain.lock().unwrap().len() as u64;
@@ -744,6 +746,7 @@ impl World {
             ahead_ms: AtomicI64::new(0),
             hesitation: AtomicU64::new(0),
             older: AtomicBool::new(false),
+            ignores_parameters: AtomicBool::new(false),
             scans: Mutex::default(),
             pruned_orders: Mutex::default(),
             recent_orders: Mutex::default(),
@@ -784,7 +787,7 @@ impl World {
                 _ if request.uri().path() == "/v1/genesis" => {
                     let refusal = |status, code| ApiError::new(status, code, "no").into_response();
                     std::future::ready(match manner {
-                        _ if state.older.load(Ordering::SeqCst) => {
+                        _ if state.ignores_parameters.load(Ordering::SeqCst) => {
                             own_genesis.clone().into_response()
                         }
                         Manner::Full => refusal(StatusCode::TOO_MANY_REQUESTS, "rate_limited"),
@@ -968,9 +971,15 @@ impl World {
         self.shared.hesitation.store(milliseconds, Ordering::SeqCst);
     }
 
-    /// Makes the nodes behave like a release that ignores `vertex` and refuses this `revision`.
+    /// Makes the nodes behave like the previous release, which refuses this one's `revision`.
     pub fn downgrade(&self) {
         self.shared.older.store(true, Ordering::SeqCst);
+    }
+
+    /// Makes the nodes respond with their first record whatever the vertex, and with their own
+    /// genesis whatever the chain.
+    pub fn ignore_parameters(&self) {
+        self.shared.ignores_parameters.store(true, Ordering::SeqCst);
     }
 
     /// Sets whether a proposal waits for a quorum.

@@ -92,8 +92,9 @@ fn binary_replies(response: &Answer, count: usize) -> Option<Vec<Reply>> {
             let reply = |digit| if digit == b'1' { Reply::Accepted } else { refusal.clone() };
             return Some(digits.bytes().map(reply).collect());
         }
-        // A node of 0.6 may have accepted some. Asking again would not tell, because a payload
-        // that has executed meanwhile is refused like a new one.
+        // An honest node that is full names the payloads that it has accepted, so this response is
+        // no refusal. Asking again would not tell, because a payload that has executed meanwhile is
+        // refused like a new one.
         (StatusCode::TOO_MANY_REQUESTS, None) if count > 1 => Reply::Unknown,
         (status, None) if status.is_client_error() => return None,
         _ => reply_to_all(response),
@@ -150,7 +151,7 @@ async fn send_some(node: &Node, attempt: &Attempt, all: &[&Payload]) -> Result<V
             return Ok(replies);
         }
     }
-    // Every release takes JSON, and gives a result for each payload.
+    // The response to JSON has a result for each payload.
     let payloads = prefix(all, JSON_LIMITS);
     let response = post(node, attempt, "application/json", json_batch(payloads)?).await?;
     let replies = json_replies(&response, payloads.len());
