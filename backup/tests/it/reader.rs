@@ -391,12 +391,31 @@ async fn summary_of_the_previous_release_serves_until_it_is_replaced() {
     summarize(&repository).await.unwrap();
     let format = str::from_utf8(cretoai_search::SUMMARY_FORMAT).unwrap();
     for own in summaries(&store, &chain).await {
-        store.rename(&own, &Path::from(own.as_ref().replace(format, "CRETOSI2"))).await.unwrap();
+        store.rename(&own, &Path::from(own.as_ref().replace(format, "CRETOSI8"))).await.unwrap();
     }
     let reader = Served::start(&repository).await;
     assert_eq!((reader.sequences("subject=user/3").await, reader.downloads().await), (vec![3], 0));
     assert_eq!(summarize(&repository).await.unwrap(), 5);
     assert_eq!(summaries(&store, &chain).await.len(), 10);
+}
+
+#[tokio::test]
+async fn archive_with_only_older_summaries_is_searched_completely() {
+    // These objects take more than one page, and are too few for a merged filter.
+    let (store, chain) = (Arc::default(), chain_of(12));
+    let repository = encrypted(&store, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let format = str::from_utf8(cretoai_search::SUMMARY_FORMAT).unwrap();
+    for own in summaries(&store, &chain).await {
+        store.rename(&own, &Path::from(own.as_ref().replace(format, "CRETOSI7"))).await.unwrap();
+    }
+
+    let reader = Served::start(&repository).await;
+    assert_eq!(reader.sequences("sender=shop").await, Vec::from_iter(1..=12));
+    assert!(reader.downloads().await > 0);
+    assert_eq!(Served::start(&repository).await.sequences("subject=user/11").await, [11]);
+    assert_eq!(summarize(&repository).await.unwrap(), 12);
 }
 
 #[tokio::test]

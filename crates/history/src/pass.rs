@@ -15,7 +15,7 @@ use crate::{
     summary::{BUILT, SpanIndex, Storage},
     window::Window,
 };
-use cretoai_search::{Demand, EARLIER_SUMMARY_FORMATS, SUMMARY_FORMAT, Summary};
+use cretoai_search::{Demand, PREVIOUS_SUMMARY_FORMAT, SUMMARY_FORMAT, Summary};
 use std::{
     collections::VecDeque,
     io,
@@ -97,13 +97,13 @@ impl<T, Q: Fn(&dyn SpanIndex) -> io::Result<T>> Worker<'_, T, Q> {
             return self.run(span, Storage::Built(built));
         }
 
-        // An earlier release's summary serves until the archiver has written this release's.
+        // The previous release's summary serves until the archiver has written this release's.
         let open =
             |format| self.run(span, Storage::stored(self.archive, &self.waiter, span, format));
-        EARLIER_SUMMARY_FORMATS.iter().fold(open(SUMMARY_FORMAT), |result, format| match result {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => open(format),
+        match open(SUMMARY_FORMAT) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => open(PREVIOUS_SUMMARY_FORMAT),
             result => result,
-        })
+        }
     }
 
     /// Runs the query on one summary. For a result page, it also chooses how to fetch the events.

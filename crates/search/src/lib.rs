@@ -45,7 +45,7 @@ pub use index::{
     part::{Extent, Part},
     row_group::{EncodedGroup, GroupHead, RowFields},
     sources::Census,
-    summary::{EARLIER_SUMMARY_FORMATS, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary},
+    summary::{PREVIOUS_SUMMARY_FORMAT, ReadAt, SUMMARY_FORMAT, SUMMARY_IDENTITY, Summary},
     terms::unindexed_hash,
 };
 pub use language::{Field, Query, QueryClock, Syntax, SyntaxError, WantedTopic};

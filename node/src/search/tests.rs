@@ -557,7 +557,7 @@ fn summaries_of_other_profiles_are_scanned_until_they_are_rebuilt() {
             builder.push(sequence, read.unwrap(), record);
         }
         let mut bytes = builder.encode();
-        bytes[..8].copy_from_slice(b"CRETOSI2");
+        bytes[..8].copy_from_slice(cretoai_search::PREVIOUS_SUMMARY_FORMAT);
         std::fs::create_dir_all(&index.directory).unwrap();
         std::fs::write(index.directory.join(format!("{start:020}.summary")), bytes).unwrap();
     }

@@ -151,7 +151,7 @@ impl History {
         }
         let mut bytes = builder.encode();
         if kind == Kind::Outdated {
-            bytes[7] = b'2';
+            bytes[7] = b'8';
         }
         Box::new(Summary::open(Stored(bytes)).unwrap())
     }

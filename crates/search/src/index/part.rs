@@ -69,14 +69,9 @@ pub trait Part {
     /// As [`Self::postings`].
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()>;
 
-    /// Whether its derived fields are those of this release. Its other terms hold either way.
+    /// Whether its derived fields are those of this release. Its other terms hold either way, and so
+    /// do the position, the record's time, the topic and the sender of a row.
     fn is_current(&self) -> bool;
-
-    /// Whether it has weights and rows. Unless it is current, only the position, the record's time,
-    /// the topic and the sender of a row hold.
-    fn has_rows(&self) -> bool {
-        self.is_current()
-    }
 
     /// The topics of its entries.
     ///
@@ -87,7 +82,7 @@ pub trait Part {
     /// The sequence and the weight of each of some records that has entries, in ascending order.
     ///
     /// # Errors
-    /// As [`Self::postings`]. A part without rows returns [`io::ErrorKind::Unsupported`].
+    /// As [`Self::postings`].
     fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>>;
 
     /// The wanted groups with the rows of some records, in ascending order. They may have others.

@@ -115,8 +115,7 @@ pub struct EncodedGroup {
     pub(crate) base: Vec<u8>,
     pub(crate) actors: Option<Vec<u8>>,
     pub(crate) event_times: Option<Vec<u8>>,
-    /// `None` for a group of 0.8. Its base has the kinds themselves, and its actors are skipped.
-    pub(crate) dictionaries: Option<Arc<Dictionaries>>,
+    pub(crate) dictionaries: Arc<Dictionaries>,
 }
 
 /// The values that the groups of one part share.
@@ -257,13 +256,10 @@ fn varints(mut list: &[u8], count: usize) -> io::Result<Vec<u32>> {
     (0..count).map(|_| Ok(varint(&mut list)? as u32)).collect()
 }
 
-fn decode_base<'a>(block: &'a [u8], shared: Option<&'a Dictionary>) -> io::Result<RowGroup<'a>> {
+fn decode_base<'a>(block: &'a [u8], shared: &'a Dictionary) -> io::Result<RowGroup<'a>> {
     let mut reader = Reader(block);
-    let kinds: io::Result<Vec<_>> = match shared {
-        Some(dictionary) => dictionary.values(&mut reader)?.map(|mut value| value.kind()).collect(),
-        None => (0..reader.length()?).map(|_| reader.kind()).collect(),
-    };
-    let kinds = kinds?;
+    let kinds = shared.values(&mut reader)?.map(|mut value| value.kind());
+    let kinds = kinds.collect::<io::Result<Vec<_>>>()?;
     let (mut heads, mut records) = (reader.bytes()?, Vec::new());
     let (mut sequence, mut time_ms, mut rows) = (0_u64, 0_u64, 0_usize);
     while !heads.is_empty() {
@@ -309,9 +305,9 @@ impl EncodedGroup {
     /// Lends the decoded group to `inspect`.
     pub(crate) fn with_rows<T>(&self, inspect: impl FnOnce(RowGroup<'_>) -> T) -> io::Result<T> {
         let base = decompress(&self.base)?;
-        let shared = self.dictionaries.as_deref();
-        let mut group = decode_base(&base, shared.map(|shared| &shared.kinds))?;
-        if let Some((block, shared)) = self.actors.as_ref().zip(shared) {
+        let shared = &self.dictionaries;
+        let mut group = decode_base(&base, &shared.kinds)?;
+        if let Some(block) = &self.actors {
             group.actors = Some(decode_actors(&decompress(block)?, &shared.actors, group.len())?);
         }
         if let Some(block) = &self.event_times {

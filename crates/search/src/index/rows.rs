@@ -151,20 +151,20 @@ pub(crate) fn encode_groups<'a>(
         if weight >= GROUP_WEIGHT || records.peek().is_none() {
             let head = head_of(&open);
             if is_wanted(&head) {
-                groups.push(EncodedGroup {
-                    head,
-                    base: encode_base(&open, &mut kinds),
-                    actors: fields.actors.then(|| encode_actors(&open, &mut actors)),
-                    event_times: fields.event_times.then(|| encode_event_times(&open)),
-                    dictionaries: None,
-                });
+                let base = encode_base(&open, &mut kinds);
+                let actor_block = fields.actors.then(|| encode_actors(&open, &mut actors));
+                let event_times = fields.event_times.then(|| encode_event_times(&open));
+                groups.push((head, base, actor_block, event_times));
             }
             (open, weight) = (Vec::new(), 0);
         }
     }
     let shared = Arc::new(Dictionaries { kinds: kinds.finish(), actors: actors.finish() });
-    groups.iter_mut().for_each(|group| group.dictionaries = Some(Arc::clone(&shared)));
-    groups
+    let complete = |(head, base, actors, event_times)| {
+        let dictionaries = Arc::clone(&shared);
+        EncodedGroup { head, base, actors, event_times, dictionaries }
+    };
+    groups.into_iter().map(complete).collect()
 }
 
 fn encode_base<'a>(records: &[(u64, &'a RecordRows)], kinds: &mut DictionaryWriter<'a>) -> Vec<u8> {

@@ -8,11 +8,11 @@
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
 //! | sizes | for each of those sources: its bytes, and the span of its bytes by record; from version 9 |
 //! | rows | the spans of both dictionaries; for each group of rows: its head and its spans |
-//! | weights | the weight of each record; from version 3 |
-//! | words | the reach of each filter of words, and where their stripes are; from version 3 |
-//! | columns | for each topic: the names and spans of its columns; from version 7 |
-//! | word list | the hashes of all words, in the summary of an object; from version 8 |
-//! | attachment | bytes of the summary's writer; from version 8 |
+//! | weights | the weight of each record |
+//! | words | the reach of each filter of words, and where their stripes are |
+//! | columns | for each topic: the names and spans of its columns |
+//! | word list | the hashes of all words, in the summary of an object |
+//! | attachment | bytes of the summary's writer |
 //!
 //! Blocks are compressed with LZ4. A span has its block's offset, size and CRC-32. Finding a rare
 //! term takes two reads, whatever the number of entries. The directories, which are the blocks of
@@ -47,12 +47,8 @@ use std::{
 const VERSION: u8 = 9;
 /// Seven letters name the encoding, and a digit the version of the fields.
 const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + VERSION];
-/// The first version with shared dictionaries and an attachment.
-const FIRST_ATTACHMENT_VERSION: u8 = 8;
-/// The first version in this encoding, that of 0.3.
-const FIRST_VERSION: u8 = 2;
-/// The first version whose rows and weights this release reads, that of 0.8.
-const FIRST_ROWS_VERSION: u8 = 7;
+/// The oldest version that can be opened, that of 0.9. A summary of an older one is rebuilt.
+const FIRST_VERSION: u8 = 8;
 /// The first version that has the sizes of its sources.
 const FIRST_SIZES_VERSION: u8 = 9;
 const SPAN_BYTES: usize = 12;
@@ -79,9 +75,8 @@ pub const SUMMARY_FORMAT: &[u8] = MAGIC;
 /// checksum covers the random seed.
 pub const SUMMARY_IDENTITY: Range<usize> =
     MAGIC.len() + EXTENT * SPAN_BYTES..MAGIC.len() + (EXTENT + 1) * SPAN_BYTES;
-/// The formats of earlier releases that can be opened, the newest first.
-pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] =
-    &[b"CRETOSI8", b"CRETOSI7", b"CRETOSI6", b"CRETOSI5", b"CRETOSI4", b"CRETOSI3", b"CRETOSI2"];
+/// The format of the previous release, which can be opened too.
+pub const PREVIOUS_SUMMARY_FORMAT: &[u8] = b"CRETOSI8";
 
 /// Where the bytes of a summary are.
 pub trait ReadAt {
@@ -189,7 +184,7 @@ pub(crate) struct Contents<'a> {
 /// precedes the blocks that use it. Returns their directory.
 fn append_groups(file: &mut Vec<u8>, groups: &[EncodedGroup]) -> Vec<u8> {
     let mut heads: Vec<_> = groups.iter().map(|one| (&one.head, [Span::default(); 3])).collect();
-    let shared = groups.first().and_then(|group| group.dictionaries.as_deref());
+    let shared = groups.first().map(|group| &*group.dictionaries);
     let mut dictionaries = [Span::default(); 2];
     for section in 0..3 {
         if let Some((span, shared)) = dictionaries.get_mut(section).zip(shared) {
@@ -358,7 +353,7 @@ impl<S: ReadAt> Summary<S> {
         storage.read_at(0, &mut magic)?;
         let [encoding @ .., digit] = magic;
         let version = digit.wrapping_sub(b'0');
-        if !MAGIC.starts_with(&encoding) || !(FIRST_VERSION..=9).contains(&version) {
+        if !MAGIC.starts_with(&encoding) || !(FIRST_VERSION..=VERSION).contains(&version) {
             return Err(damaged());
         }
         storage.prefetch(|| {
@@ -423,16 +418,12 @@ impl<S: ReadAt> Summary<S> {
         borsh::from_slice(&slot(&self.storage, WORDS)?)
     }
 
-    /// Returns the bytes that [`crate::Builder::encode_with`] got, if its version has them.
+    /// Returns the bytes that [`crate::Builder::encode_with`] got.
     ///
     /// # Errors
     /// As [`Part::postings`].
     pub fn attachment(&self) -> io::Result<Vec<u8>> {
-        if self.version >= FIRST_ATTACHMENT_VERSION {
-            slot(&self.storage, ATTACHMENT)
-        } else {
-            Ok(Vec::new())
-        }
+        slot(&self.storage, ATTACHMENT)
     }
 
     /// Returns what a filter over several summaries needs of this one: the hashes of its terms and
@@ -485,16 +476,11 @@ impl<S: ReadAt> Part for Summary<S> {
         self.version == VERSION
     }
 
-    fn has_rows(&self) -> bool {
-        (FIRST_ROWS_VERSION..=VERSION).contains(&self.version)
-    }
-
     fn topics(&self) -> io::Result<BTreeSet<String>> {
         Ok(self.totals()?.into_iter().map(|((topic, _), ..)| topic).collect())
     }
 
     fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>> {
-        supported(self.has_rows())?;
         let list = slot(&self.storage, WEIGHTS)?;
         let (mut list, mut sequence, mut weights) = (&list[..], 0_u64, Vec::new());
         while !list.is_empty() {
@@ -511,16 +497,10 @@ impl<S: ReadAt> Part for Summary<S> {
         fields: RowFields,
         is_wanted: &dyn Fn(&GroupHead) -> bool,
     ) -> io::Result<Vec<EncodedGroup>> {
-        supported(self.has_rows())?;
         type Heads = Vec<(GroupHead, [Span; 3])>;
         let directory = slot(&self.storage, ROWS)?;
         let is_current = self.is_current();
-        let has_dictionaries = self.version >= FIRST_ATTACHMENT_VERSION;
-        let (dictionaries, mut heads): ([Span; 2], Heads) = if has_dictionaries {
-            borsh::from_slice(&directory)?
-        } else {
-            (Default::default(), borsh::from_slice(&directory)?)
-        };
+        let (dictionaries, mut heads): ([Span; 2], Heads) = borsh::from_slice(&directory)?;
         heads.retain(|(head, _)| head.overlaps(records) && is_wanted(head));
         if heads.is_empty() {
             return Ok(Vec::new());
@@ -530,8 +510,8 @@ impl<S: ReadAt> Part for Summary<S> {
         let section = |number: usize| -> Vec<Span> {
             heads.iter().filter(|_| is_needed[number]).map(|(_, spans)| spans[number]).collect()
         };
-        let dictionaries =
-            &dictionaries[..usize::from(has_dictionaries) + usize::from(is_needed[1])];
+        // The kinds are always needed, and the actors only with their blocks.
+        let dictionaries = &dictionaries[..=usize::from(is_needed[1])];
         self.storage.prefetch(|| {
             let sections = (0..3).filter_map(|number| hull(&section(number)));
             Ok(sections.chain(dictionaries.iter().map(|span| span.range())).collect())
@@ -547,7 +527,7 @@ impl<S: ReadAt> Part for Summary<S> {
         let (bases, mut actors, mut event_times) = (blocks(0)?, blocks(1)?, blocks(2)?);
         let group = |((head, _), base)| {
             let (actors, event_times) = (actors.next(), event_times.next());
-            let dictionaries = has_dictionaries.then(|| Arc::clone(&shared));
+            let dictionaries = Arc::clone(&shared);
             EncodedGroup { head, base, actors, event_times, dictionaries }
         };
         Ok(heads.into_iter().zip(bases).map(group).collect())

@@ -32,7 +32,7 @@ impl Scanner<'_> {
         let mut plan = Plan { is_outdated: !part.is_current(), ..Plan::default() };
         let (mut resolver, search) = (Resolver::new(part, records), &self.scan.search);
         let holes = || part.extent().holes.range(records.clone());
-        let has_rows = part.has_rows() && holes().next().is_none();
+        let has_rows = holes().next().is_none();
         if has_rows && is_weighed {
             plan.weights = part.weights(records)?;
         }

@@ -9,7 +9,7 @@ pub struct Task(pub(super) Work);
 
 pub(super) enum Work {
     Rows(EncodedGroup),
-    /// A record that has no rows in this release's format. It is read whole.
+    /// A record of a part that has holes, and thus lacks rows. It is read whole.
     Record(u64),
 }
 
@@ -36,7 +36,7 @@ pub struct Plan {
     pub(super) candidates: Vec<RangeInclusive<Cursor>>,
     /// The columns that the scan needs, sorted by topic.
     pub(super) columns: Vec<TopicColumns>,
-    /// Whether the part is of an earlier release, which derived other fields and knew no layers.
+    /// Whether the part is of the previous release, which found other fields and layers.
     pub(super) is_outdated: bool,
 }
 

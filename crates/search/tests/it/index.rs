@@ -72,7 +72,7 @@ fn search(change: impl FnOnce(&mut EventFilter)) -> Search {
 fn every_index_gives_the_page_of_a_scan() {
     let record = Record::new();
     let mut earlier = record.index(0).encode();
-    earlier[7] = b'2';
+    earlier[7] = b'8';
     let summaries = [record.index(0).encode(), record.index(1).encode(), earlier];
     let summaries = summaries.map(|bytes| Summary::open(Stored(bytes)).unwrap());
     let own = Profile::from_yaml("{name: a, topics: audit, actor: clerk}").unwrap().remove(0);
@@ -98,6 +98,14 @@ fn every_index_gives_the_page_of_a_scan() {
             assert_eq!(record.page(&search, Some(summary)), scanned, "{search:?}");
         }
     }
+}
+
+#[test]
+fn summary_from_before_the_previous_release_counts_as_damaged_and_is_thus_rebuilt() {
+    let mut bytes = Record::new().index(0).encode();
+    bytes[7] = b'7';
+    let error = Summary::open(Stored(bytes)).err().unwrap();
+    assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
 }
 
 #[test]

@@ -286,7 +286,7 @@ fn change_of_the_shipped_profiles_needs_a_new_version() {
     assert_eq!(
         (SUMMARY_FORMAT, &cretoai_entry::sha256(text.as_bytes())[..16]),
         (&b"CRETOSI9"[..], "74672f4365e867f6"),
-        "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
+        "if this version is released, raise it, and make its format PREVIOUS_SUMMARY_FORMAT"
     );
 }
 

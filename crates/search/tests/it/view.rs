@@ -416,17 +416,10 @@ fn filter_matches_each_action_of_an_event_that_has_several() {
 
 #[test]
 fn summary_of_the_previous_release_hides_no_new_match_and_still_counts_by_topic() {
-    // 0.8 wrote this summary for `Ledger::new(["unknown"; 2])`. It found no more fields, layers or
-    // decoded words in the events below.
-    hides_no_new_match(include_bytes!("version-7.summary").to_vec());
-
-    // Version 8 has the encoding of this one.
-    let mut previous = Ledger::new(["unknown"; 2]).index.storage.0;
-    previous[7] = b'8';
-    hides_no_new_match(previous);
-}
-
-fn hides_no_new_match(earlier: Vec<u8>) {
+    // Version 8 has the encoding of this one. It found no fields, layers or decoded words in the
+    // events below.
+    let mut earlier = Ledger::new(["unknown"; 2]).index.storage.0;
+    earlier[7] = b'8';
     let earlier = Summary::open(Stored(earlier)).unwrap();
     let ledger = Ledger::new([
         format!("type=CWD msg=audit(1.0:7): cwd={}", hex("/home/ada l")),
