@@ -11,8 +11,8 @@ use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_history::{Catalog, ReadError, Scan};
 use cretoai_http_api::{
-    ApiError, BackendFuture, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup, ReadBackend,
-    Search, cancel_on_drop, epoch_page, unknown_payload,
+    ApiError, BackendFuture, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search,
+    cancel_on_drop, epoch_page, unknown_payload,
 };
 use cretoai_ledger::{Receipted, RecordData, is_hidden};
 use cretoai_search::Scanned;
@@ -276,16 +276,6 @@ impl ReadBackend for BucketBackend {
     fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
         self.read(move |scan| {
             Ok(scan.vertex(lane, height)?.map(|found| found.into_view(lane, height)))
-        })
-    }
-
-    fn linked_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> BackendFuture<'_, Option<LinkedVertex>> {
-        self.read(move |scan| {
-            Ok(scan.vertex(lane, height)?.map(|found| LinkedVertex::new(found, lane, height)))
         })
     }
 

@@ -3,7 +3,7 @@
 //! The objects that port 9000 shares, a node's status and a problem, are in `cretoai_control::api`.
 
 use cretoai_control::api::{decode_base64, encode_base64};
-use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic};
+use cretoai_types::{Hash, NodeId, Outcome, Payload, Sequence, Tip, Topic};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -378,6 +378,33 @@ pub struct VertexView {
     pub timestamp_ms: u64,
     /// Its payloads, in order, with their positions in the decision.
     pub payloads: Vec<OrderedPayload>,
+    /// The author's previous vertex. Absent at height 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<VertexLink>,
+    /// The newest vertices of other lanes that the author held.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub links: Option<Vec<VertexLink>>,
+}
+
+/// A reference to a vertex, which is served at `/v1/vertices/{author}/{height}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct VertexLink {
+    /// The id of the validator in whose lane the vertex is.
+    pub author: u32,
+    /// The vertex's height in that lane.
+    pub height: u64,
+    /// The vertex's hash, 64 hexadecimal digits.
+    pub id: String,
+}
+
+impl VertexLink {
+    /// Returns a link to the given vertex of a lane, or `None` at height 0, where there is no
+    /// vertex.
+    #[must_use]
+    pub fn to(author: NodeId, Tip { height, id }: Tip) -> Option<Self> {
+        (height.0 > 0).then(|| Self { author: author.0, height: height.0, id: id.to_string() })
+    }
 }
 
 /// The validators of an epoch.

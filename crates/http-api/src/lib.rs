@@ -51,7 +51,6 @@ pub use backend::{
     extensions::{AccessCheck, RequestCounter},
     freshness::{ACCEPT_BEHIND, needs_current_server},
     grant::{ResolvedTopic, TopicGrant},
-    linked_vertex::LinkedVertex,
     openapi::Description,
     permit::{Demand, Permit, WINDOW_BYTES, WINDOW_PAYLOADS},
     posted_read::{PostedRead, is_posted_read, rewrite_posted_read},

@@ -2,9 +2,9 @@
 
 use crate::record::{Head, RecordData, Selection};
 use cretoai_client::api::{
-    OrderedPayload, OutcomeWord, RecordPage, RecordView, VertexView, executed_at,
+    OrderedPayload, OutcomeWord, RecordPage, RecordView, VertexLink, VertexView, executed_at,
 };
-use cretoai_types::{Epoch, Hash, Height, Link, NodeId, OutcomeLeaf, Sequence, Topic};
+use cretoai_types::{Epoch, Hash, Height, Link, NodeId, OutcomeLeaf, Sequence, Tip, Topic};
 use std::ops::ControlFlow;
 
 /// A page of records ends after the record that brings it to so many payloads.
@@ -55,6 +55,11 @@ impl OrderedVertex {
     /// Converts the vertex at this height of a lane to its form in the API.
     #[must_use]
     pub fn into_view(self, lane: NodeId, height: Height) -> VertexView {
+        // At height 1 the parent gets height 0, for which there is no link.
+        let parent = Tip { height: Height(height.0.saturating_sub(1)), id: self.parent };
+        let links = self.links.iter().filter_map(|link| VertexLink::to(link.author, link.tip));
+        let links = Some(links.collect());
+
         VertexView {
             author: lane.0,
             height: height.0,
@@ -62,6 +67,8 @@ impl OrderedVertex {
             sequence: self.sequence.0,
             timestamp_ms: self.timestamp_ms,
             payloads: self.outcomes.into_iter().map(ordered_payload).collect(),
+            parent: VertexLink::to(lane, parent),
+            links,
         }
     }
 }

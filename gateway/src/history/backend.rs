@@ -15,8 +15,8 @@ use cretoai_client::{
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    ApiError, BackendFuture, Found, LinkedVertex, Located, ReadBackend, Search, StaleRead,
-    history::records_lost, unknown_payload,
+    ApiError, BackendFuture, Found, Located, ReadBackend, Search, StaleRead, history::records_lost,
+    unknown_payload,
 };
 use cretoai_search::{Pager, Scan, Scanned};
 use cretoai_types::{
@@ -115,11 +115,7 @@ impl TieredBackend {
         self.live.require_current().err().unwrap_or_else(|| unknown_payload(self, id))
     }
 
-    async fn archived_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> Result<LinkedVertex, ApiError> {
+    async fn archived_vertex(&self, lane: NodeId, height: Height) -> Result<VertexView, ApiError> {
         let response = self.history.get(&format!("/v1/vertices/{lane}/{height}")).await?;
         if has_code(&response, "unknown_vertex") {
             return Err(self.pruned_error("vertex", self.first()?));
@@ -359,16 +355,8 @@ impl ReadBackend for TieredBackend {
     }
 
     fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
-        self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
-    }
-
-    fn linked_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         async move {
-            match self.live.linked_vertex(lane, height).await {
+            match self.live.vertex(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
                     self.archived_vertex(lane, height).await.map(Some)
                 }

@@ -24,8 +24,8 @@ use cretoai_control::api::{QuorumStatus, Role};
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    ApiError, BackendFuture, Demand, EPOCHS_BYTES, Found, LinkedVertex, Located, Lookup,
-    PAGE_PAYLOADS, Permit, ReadBackend, Search, StaleRead, Submitted, WriteBackend,
+    ApiError, BackendFuture, Demand, EPOCHS_BYTES, Found, Located, Lookup, PAGE_PAYLOADS, Permit,
+    ReadBackend, Search, StaleRead, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
 use cretoai_search::{Scan, Scanned};
@@ -450,18 +450,6 @@ impl ReadBackend for QuorumBackend {
         async move {
             let path = format!("/v1/vertices/{lane}/{height}");
             self.read::<VertexView>(&path, |vertex, _| Some(vertex)).await.map(Some)
-        }
-        .boxed()
-    }
-
-    fn linked_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> BackendFuture<'_, Option<LinkedVertex>> {
-        async move {
-            let path = format!("/v1/vertices/{lane}/{height}");
-            self.read::<LinkedVertex>(&path, |vertex, _| Some(vertex)).await.map(Some)
         }
         .boxed()
     }

@@ -547,6 +547,8 @@ impl ReadBackend for Node {
             sequence: if self.lies() { 1 } else { decided.view.sequence },
             timestamp_ms: decided.view.time_ms,
             payloads: decided.view.payloads.clone(),
+            parent: None,
+            links: Some(Vec::new()),
         })))
     }
 

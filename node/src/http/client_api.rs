@@ -12,9 +12,9 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_erasure::Masks;
 use cretoai_http_api::{
-    BackendFuture, Backends, BinaryRecord, Description, EPOCHS_BYTES, Found, Layered, LinkedVertex,
-    Located, Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend, api_router,
-    cancel_on_drop, unknown_payload,
+    BackendFuture, Backends, BinaryRecord, Description, EPOCHS_BYTES, Found, Layered, Located,
+    Progress, ReadBackend, Search, StaleRead, Submitted, WriteBackend, api_router, cancel_on_drop,
+    unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
@@ -474,17 +474,9 @@ impl ReadBackend for LocalBackend {
     }
 
     fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>> {
-        self.linked_vertex(lane, height).map(|found| Ok(found?.map(|vertex| vertex.view))).boxed()
-    }
-
-    fn linked_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> BackendFuture<'_, Option<LinkedVertex>> {
         self.read(move |ledger| {
             let found = ledger.vertex(lane, height)?;
-            Ok(found.map(|vertex| LinkedVertex::new(vertex, lane, height)))
+            Ok(found.map(|vertex| vertex.into_view(lane, height)))
         })
         .boxed()
     }

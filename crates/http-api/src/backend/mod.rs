@@ -17,7 +17,6 @@ pub(crate) mod extensions;
 pub(crate) mod freshness;
 pub(crate) mod grant;
 mod hidden;
-pub(crate) mod linked_vertex;
 pub(crate) mod openapi;
 pub(crate) mod outcomes;
 pub(crate) mod parameters;

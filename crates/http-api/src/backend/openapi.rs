@@ -14,10 +14,7 @@
 //! continues to read) is valid only together with its chain.
 
 use crate::{
-    backend::{
-        freshness::offers_stale_reads, linked_vertex::Edges, parameters::takes_position,
-        posted_read,
-    },
+    backend::{freshness::offers_stale_reads, parameters::takes_position, posted_read},
     http::{caching::etag_headers, error::ApiError},
 };
 use axum::{
@@ -193,16 +190,6 @@ fn describe_node(document: &mut OpenApiDocument) {
             "While the server is catching up, the time after which it may lack records.",
         ));
         status.properties.insert("staleSinceMs".to_owned(), stale_since.into());
-    }
-}
-
-/// Adds the edges of a vertex to `VertexView`, the name that generated clients use.
-fn describe_vertex(document: &mut OpenApiDocument) {
-    let schemas = &mut document.components.get_or_insert_default().schemas;
-    if let Some(RefOr::T(Schema::Object(vertex))) = schemas.get_mut("VertexView")
-        && let RefOr::T(Schema::Object(edges)) = Edges::schema()
-    {
-        vertex.properties.extend(edges.properties);
     }
 }
 
@@ -393,7 +380,6 @@ fn describe_gateway(document: &mut OpenApiDocument) {
 fn render(mut document: OpenApiDocument, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
     describe_node(&mut document);
-    describe_vertex(&mut document);
     describe_entry(&mut document);
     describe_notices(&mut document);
     describe_positions(&mut document);

@@ -24,7 +24,6 @@
 use crate::{
     backend::{
         binary_record::BinaryRecord,
-        linked_vertex::LinkedVertex,
         permit::{Demand, Permit},
         stale_read::StaleRead,
         submission::not_final,
@@ -201,15 +200,6 @@ pub trait ReadBackend: Send + Sync {
 
     /// Returns the vertex at this height of a lane, if a record that is kept ordered it.
     fn vertex(&self, lane: NodeId, height: Height) -> BackendFuture<'_, Option<VertexView>>;
-
-    /// Returns a vertex with its parent and its links to other lanes. The default knows neither.
-    fn linked_vertex(
-        &self,
-        lane: NodeId,
-        height: Height,
-    ) -> BackendFuture<'_, Option<LinkedVertex>> {
-        self.vertex(lane, height).map(|found| Ok(found?.map(LinkedVertex::from))).boxed()
-    }
 
     /// Returns the signed genesis of the chain, in its canonical encoding.
     ///

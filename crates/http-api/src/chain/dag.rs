@@ -13,7 +13,6 @@ use crate::{
     backend::{
         context::{Api, SharedState, own_genesis},
         grant::{TopicGrant, allowed},
-        linked_vertex::VertexLink,
         openapi::ErrorResponse,
         parameters::{bad_path, vertex},
     },
@@ -26,7 +25,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use cretoai_client::api::VertexView;
+use cretoai_client::api::{VertexLink, VertexView};
 use cretoai_serve::Caller;
 use cretoai_types::Epoch;
 use serde::Serialize;
@@ -126,7 +125,7 @@ async fn one_vertex(
     is_kept(&api, "height", Some(ordered))?;
     let newest = *api.ledger.newest()?.borrow();
     let found = match newest {
-        Some(newest) if ordered <= newest => api.ledger.linked_vertex(lane, height).await?,
+        Some(newest) if ordered <= newest => api.ledger.vertex(lane, height).await?,
         _ => None,
     };
     let Some(mut found) = found else {
@@ -141,6 +140,6 @@ async fn one_vertex(
     };
 
     // The caller sees only the payloads of the topics that it may read.
-    found.view.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
+    found.payloads.retain(|payload| allowed(topics.as_deref(), payload.topic.as_deref()));
     json_with_etag(&api, caller, &found)
 }
