@@ -6,7 +6,7 @@
 use crate::api::NodeStatus;
 use serde::{Deserialize, Serialize};
 
-/// A [`NodeStatus`] with the fields that only nodes report.
+/// A [`NodeStatus`] with the state of a node's store, and with whether the server is behind.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -29,6 +29,15 @@ pub struct NodeReport {
     /// Present while records exceed a retention limit and the node keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pruning_wait: Option<PruningWaitStatus>,
+    /// Whether the server may lack the newest records. Absent while it has no ledger, and on the
+    /// control port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub catching_up: Option<bool>,
+    /// While the server is catching up, the time after which it may lack records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub stale_since_ms: Option<u64>,
 }
 
 /// The reason why a node keeps records that exceed a retention limit.

@@ -61,7 +61,6 @@ pub use backend::{
         WriteBackend, epoch_page, unknown_payload,
     },
 };
-pub use chain::status::ServerStatus;
 pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use explorer::sign_in::{SignInProvider, SignInProviders};

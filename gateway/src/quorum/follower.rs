@@ -18,9 +18,9 @@ use super::{
 };
 use crate::metrics::Metrics;
 use cretoai_client::api::{NodeStatus, RecordPage, RecordView};
-use cretoai_control::api::Role;
+use cretoai_control::{api::Role, report::NodeReport};
 use cretoai_erasure::Masks;
-use cretoai_http_api::{PAGE_PAYLOADS, ServerStatus};
+use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
     Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Payload, Sequence, Topic, believed,
 };
@@ -442,9 +442,9 @@ impl Chain {
     async fn status_of(&self, node: &Node) -> Option<(Option<i64>, NodeStatus)> {
         let response = node.server.get("/v1/status", ANSWER).await.ok()?;
         let ahead = ahead_ms(&response);
-        let response: ServerStatus = response.json().ok()?;
+        let response: NodeReport = response.json().ok()?;
         self.note_status(node.id, &response);
-        let status = response.report.status;
+        let status = response.status;
         let end = self.epoch_chain().end(Epoch(status.epoch)).map(|end| end.sequence.0);
         let is_own = status.chain_id == Some(self.id.to_string());
         if is_own && end.is_some_and(|end| status.sequence > end) {

@@ -11,7 +11,7 @@ use axum::http::{Request, StatusCode, header::ACCEPT, request::Builder};
 use bytes::Bytes;
 use cretoai_client::{Answer, Naming, Submission, agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
-use cretoai_http_api::{ApiError, Lookup, ReadBackend, ServerStatus, history::HistoryRange};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::HistoryRange};
 use cretoai_types::{Hash, Payload, Sequence};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -107,7 +107,7 @@ impl QuorumBackend {
     /// One node's knowledge, with the records that it holds. The status is read first, so the
     /// lookup covers at least the records up to its sequence.
     async fn report(&self, node: &Node, wanted: Wanted, given: &Given) -> Option<Report> {
-        let ServerStatus { report: NodeReport { status, backfill, .. }, catching_up, .. } =
+        let NodeReport { status, backfill, catching_up, .. } =
             node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
         let known = self.ask(node, wanted, given).await?;
         // A node that still backfills may not have copied or indexed the payload yet.

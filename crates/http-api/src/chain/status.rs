@@ -8,27 +8,11 @@ use crate::backend::context::{Api, SharedState};
 use axum::Json;
 use cretoai_client::api::NodeStatus;
 use cretoai_control::report::NodeReport;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(crate) fn router() -> OpenApiRouter<Arc<SharedState>> {
     OpenApiRouter::new().routes(routes!(status))
-}
-
-/// The response to `GET /v1/status`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ServerStatus {
-    /// The backend's own status report.
-    #[serde(flatten)]
-    pub report: NodeReport,
-    /// The result of [`crate::ReadBackend::is_catching_up`]. Absent while the server has no ledger.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catching_up: Option<bool>,
-    /// The value of [`crate::StaleRead::since_ms`], while the server is catching up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stale_since_ms: Option<u64>,
 }
 
 /// Returns the status that this server reports. No other server confirms it.
@@ -41,11 +25,11 @@ pub struct ServerStatus {
             body = NodeStatus),
     ),
 )]
-async fn status(api: Api) -> Json<ServerStatus> {
+async fn status(api: Api) -> Json<NodeReport> {
     // This route must respond even if the backend is not ready, so an error only leaves its member
     // out. `since_ms` is the time after which a stale read may lack events.
     let catching_up = api.ledger.is_catching_up().ok();
     let stale_read = (catching_up == Some(true)).then(|| api.ledger.stale_read());
     let stale_since_ms = stale_read.and_then(Result::ok).map(|read| read.since_ms);
-    Json(ServerStatus { report: api.ledger.report(), catching_up, stale_since_ms })
+    Json(NodeReport { catching_up, stale_since_ms, ..api.ledger.report() })
 }

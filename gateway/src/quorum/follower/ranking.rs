@@ -5,8 +5,8 @@ use crate::quorum::{
     health::{Health, Progress, Ranked, Status},
     members::Node,
 };
-use cretoai_control::api::PeerStatus;
-use cretoai_http_api::{ApiError, ServerStatus, StaleRead};
+use cretoai_control::{api::PeerStatus, report::NodeReport};
+use cretoai_http_api::{ApiError, StaleRead};
 use cretoai_types::NodeId;
 use std::{
     convert::Infallible,
@@ -27,8 +27,8 @@ impl Chain {
         self.state().as_ref().map_or(0, |state| state.belief.next().saturating_sub(1))
     }
 
-    pub(super) fn note_status(&self, node: NodeId, response: &ServerStatus) {
-        let (status, confirmed) = (&response.report.status, self.confirmed());
+    pub(super) fn note_status(&self, node: NodeId, response: &NodeReport) {
+        let (status, confirmed) = (&response.status, self.confirmed());
         let status = Status {
             sequence: status.sequence,
             is_catching_up: response.catching_up != Some(false),

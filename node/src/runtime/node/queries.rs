@@ -402,7 +402,15 @@ impl NodeHandle for Node {
         let missing_records = self.store.storage().backfill().missing_records();
         let pruning_wait = self.store.storage().pruner().pruning_wait().map(Into::into);
         let status = self.status();
-        NodeReport { status, chain_protocol, storage, backfill, missing_records, pruning_wait }
+        NodeReport {
+            status,
+            chain_protocol,
+            storage,
+            backfill,
+            missing_records,
+            pruning_wait,
+            ..NodeReport::default()
+        }
     }
 
     fn death(&self) -> Option<String> {
