@@ -108,7 +108,7 @@ pub struct Counts {
     /// Why the numbers may be lower than the caller expects.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub warning: Option<String>,
-    /// The causes that `warning` names, for programs. Servers before 0.6 send none.
+    /// The causes that `warning` names, for programs.
     #[serde(rename = "warningCodes", skip_serializing_if = "Vec::is_empty", default)]
     pub warning_codes: Vec<String>,
     /// Why the query may not ask what was meant. It never means that the result is incomplete.

@@ -128,7 +128,7 @@ pub struct EntryView {
     pub data: Option<String>,
 }
 
-/// The derived fields that the JSON of an entry has beside those of [`EntryView`], from 0.4 on.
+/// The derived fields that the JSON of an entry has beside those of [`EntryView`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]

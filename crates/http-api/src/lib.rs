@@ -68,8 +68,6 @@ pub use http::{
     cancel::cancel_on_drop, error::ApiError, history, hosts::Hosts, layer::Layered,
     topic_path::restore_topic_path,
 };
-#[doc(hidden)]
-pub use query::unrecognized::UNRECOGNIZED_ENTRIES;
 pub use query::{
     filter::ACCEPT_UNEVALUATED,
     named_queries::{Diagnosis, NamedQueries, NamedQueryAdvice, NamedQueryView, diagnose},
@@ -77,6 +75,7 @@ pub use query::{
     scan::ScanPage,
     scan_form::ScanForm,
     sources::sender_state,
+    unrecognized::UNRECOGNIZED_ENTRIES,
     writing_clients::WritingClients,
 };
 pub use router::{api_router, read_router};

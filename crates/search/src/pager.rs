@@ -2,7 +2,7 @@
 //! its nodes, so none of the limits here may change.
 //!
 //! The verdict on an entry is that of a scan. What remains beside scans is the choice of candidates
-//! by postings and the end of a page: gateways and nodes of earlier releases compare these pages.
+//! by postings and the end of a page: a gateway compares these pages, also across two releases.
 
 use crate::{
     EventFilter, Fields, GroupHead, Mapping, Part, RowFields, Search,

@@ -100,8 +100,8 @@ impl TopicGrant {
         let (names, prefixes) = match self {
             Self::Only { names, prefixes } => (names, prefixes),
             Self::AllExcept(excluded) => {
-                // Only topics that the search could return are excluded. A search that names other
-                // topics thus gets no `excluded_topics`, which older nodes do not understand.
+                // Only topics that the search could return are excluded. The record of an access
+                // lists them, and should not name topics that the request never covered.
                 let selected = excluded.iter().filter(|topic| search.has_topic(topic));
                 let selected: Vec<_> = selected.map(ToString::to_string).collect();
                 return search.excluded_topics.extend(selected);

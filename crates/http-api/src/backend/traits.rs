@@ -147,7 +147,6 @@ pub trait ReadBackend: Send + Sync {
 
     /// Returns the ends of the epochs of a chain that this one continues, if the server has its
     /// certificates. The limits of [`Self::epochs`] apply.
-    #[doc(hidden)]
     fn older_epochs(
         &self,
         _chain_id: Hash,
@@ -158,7 +157,6 @@ pub trait ReadBackend: Send + Sync {
 
     /// Returns the header of the record that leads to `end`, which is the last state of an epoch of
     /// the chain `chain_id`. A server keeps it when it deletes the record.
-    #[doc(hidden)]
     fn epoch_end_record(
         &self,
         _chain_id: Hash,

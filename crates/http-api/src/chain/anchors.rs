@@ -136,7 +136,7 @@ async fn anchor(
     Ok((content_type, api.charged_body(caller, proof.encode())?).into_response())
 }
 
-/// Builds a record's header from the frames of an extract, because older nodes serve those too.
+/// Builds a record's header from the frames of an extract, which every backend serves.
 ///
 /// An extract encodes a record as one frame with its `RecordHead`, followed by one frame for the
 /// outcome of each payload. Each frame starts with its length, the `u32`. The head lacks only the

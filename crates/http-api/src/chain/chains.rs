@@ -10,9 +10,6 @@
 //! The route `.../end` serves the record's header, which has the time and leads to that hash. A
 //! client keeps steps in a *trust file* to verify proofs offline, and a *timed* one also has these
 //! headers.
-//!
-//! These routes name their chain in the path, because an older server would ignore a query
-//! parameter, and respond with the epochs of its own chain.
 
 use crate::{
     backend::{

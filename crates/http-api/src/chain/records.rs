@@ -124,7 +124,7 @@ fn filter_payloads(page: &mut RecordPage, topics: Option<&TopicGrant>, requested
         });
     }
 
-    // Nodes of an older release ignore the topic of a list, and send a gateway all records.
+    // The history reader finds records by a hash of the topic, so it may list some without it.
     page.records.retain(|record| requested.is_none() || !record.payloads.is_empty());
 }
 

@@ -32,7 +32,6 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// The code of the advice.
-#[doc(hidden)]
 pub const UNRECOGNIZED_ENTRIES: &str = "unrecognized_entries";
 /// The budget of a scan that may have to read each event.
 const SAMPLE_BUDGET: u64 = 1 << 16;

@@ -31,10 +31,9 @@ use std::time::Duration;
 /// The header in which a node names [`crate::PAYLOAD_LIST`].
 pub const ACCEPT_POST: HeaderName = HeaderName::from_static("accept-post");
 /// The header of an error that has one digit for each payload: `110` says that the first two were
-/// accepted. Nodes of 0.6 also accept a part of a batch, but do not say which.
+/// accepted.
 pub const ACCEPTED: HeaderName = HeaderName::from_static("x-creto-accepted");
-/// The header with the milliseconds for which a batch may wait for those of other gateways. Nodes
-/// of 0.7 ignore it.
+/// The header with the milliseconds for which a batch may wait for those of other gateways.
 pub const GATHER: HeaderName = HeaderName::from_static("x-creto-gather-ms");
 
 /// Decodes a batch, and checks the number of its payloads and the size and validity of each.

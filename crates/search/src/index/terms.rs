@@ -165,7 +165,7 @@ pub(crate) struct Clause<'a> {
 
 /// The terms of the entries whose field a server's own rule or profile may decide. Only the results
 /// of the shipped profiles are indexed, so these are scanned. They count towards the end of a page,
-/// which released gateways compare, so only a scan may trust the index for more.
+/// which gateways compare, so only a scan may trust the index for more.
 pub(crate) fn remapped(filter: &EventFilter, field: Field) -> Vec<Term<'_>> {
     let ruled = filter.rules.iter().filter(|rule| rule.field == field);
     if filter.profiles.iter().any(|profile| profile.topics.is_empty()) {

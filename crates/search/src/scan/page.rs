@@ -14,9 +14,9 @@ use std::ops::RangeInclusive;
 /// values to this footprint.
 const PAGE_VALUES: usize = 20_000;
 const PAGE_VALUE_BYTES: usize = 6 << 20;
-/// Up to this budget, the budget itself bounds the unchecked events in parts that a count lists, and
-/// pages must end as those of 0.7 do. A larger page ends with so many of them.
-const RELEASED_BUDGET: u64 = 1 << 19;
+/// Up to this budget, the budget itself bounds the unchecked events in parts that a count lists. A
+/// larger page ends with [`PAGE_UNCHECKED`] of them. Nodes must agree on both.
+const MAX_ORDINARY_BUDGET: u64 = 1 << 19;
 const PAGE_UNCHECKED: usize = 4_096;
 
 /// A page that is being filled, record by record.
@@ -111,7 +111,7 @@ impl<'a> ScanPager<'a> {
         let is_full = self.tally.len() >= PAGE_VALUES || self.tally.bytes() >= PAGE_VALUE_BYTES;
         let scan = self.scanner.scan;
         let lists_too_many = matches!(scan.goal, Goal::Counts(_))
-            && scan.budget > RELEASED_BUDGET
+            && scan.budget > MAX_ORDINARY_BUDGET
             && self.scanned.entries.len() >= PAGE_UNCHECKED;
         if self.spend(sequence, weight) || is_full || lists_too_many {
             self.end_after(sequence);

@@ -161,6 +161,8 @@ async fn add_server_headers(
     headers: &mut HeaderMap,
 ) -> Result<(), ApiError> {
     headers.insert("x-creto-chain", chain_ids(api)?);
+    // Without these two, `cretoai import` of 0.9 gives all events of a batch one key, and refuses
+    // XML whose events span several lines.
     headers.insert("x-creto-batch", HeaderValue::from_static("true"));
     headers.insert("x-creto-xml", HeaderValue::from_static("true"));
     if api.may_have_hidden(topic).await {
