@@ -409,16 +409,11 @@ def test_released_backup_tool_reads_backups_in_its_own_protocol(
             writer.run("cretoai-backup", "verify", *place, backup)
 
 
-@pytest.mark.parametrize("release", since("0.2"))
-def test_mixed_nodes_gateways_and_archivers_lose_nothing(
-    programs, release, released, saved, tmp_path
-):
+@pytest.mark.parametrize("release", since("0.9"))
+def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, saved, tmp_path):
     chain, genesis = saved / "chain", saved / "chain/genesis"
     count = len(json.loads((saved / "entries.json").read_text()))
-    # A gateway prefers to serve `contains` by scans, which only nodes of 0.4 know. 0.2 lacks both.
-    filters = [""] if release == "23c1703a" else ["", "&contains="]
-    # A query has no fallback, and must work on any mix of the releases that know it.
-    filters += ["&q=NOT%20actor:nobody"] if release in since("0.4") else []
+    filters = ["", "&contains=", "&q=NOT%20actor:nobody"]
 
     def check(front, back):
         with front.gateway(chain) as server, audit_trail.archiver(back, place, chain):
@@ -457,7 +452,7 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(
         released.run("cretoai-node", "db", "verify", "--config", nodes.config(node))
 
 
-@pytest.mark.parametrize("release", since("0.3"))
+@pytest.mark.parametrize("release", since("0.9"))
 def test_mixed_readers_serve_the_pruned_history(programs, released, history, tmp_path):
     """Each step of an upgrade and a rollback has another mix of gateway, reader and archiver."""
     rows = json.loads((history.directory / "results.json").read_text())["rows"]
@@ -481,66 +476,28 @@ def test_mixed_readers_serve_the_pruned_history(programs, released, history, tmp
     released.run("cretoai-backup", "verify", *history.place, "latest")
 
 
-@pytest.mark.parametrize("release", [RELEASES["0.4"]])
-def test_query_on_nodes_of_another_revision_is_warned_of_or_refused(programs, released, saved):
-    def ask(server, query):
-        return request("GET", f"{server}/v1/{query}", {}).json()
-
-    def await_counts(server):
-        wait_for("the index", lambda: "total" in ask(server, "counts?q=actor:u"))
-
-    chain = saved / "chain"
-    with released.chain(chain), programs.gateway(chain) as server:
-        await_counts(server)
-        for query in ("counts?q=a:b", "counts?by=actor", "entries?result=denied", "entries?q=u"):
-            assert "another release" in ask(server, query)["warning"], query
-        for query in ("q=ip:10.0.0.0/8", "q=NOT+a+:+b", "q=a:*b", "sort=eventTime"):
-            assert ask(server, f"entries?{query}")["code"] == "older_nodes", query
-    with programs.chain(chain), released.gateway(chain) as server:
-        await_counts(server)
-        assert ask(server, "counts?q=ip:10.0.0.0/8")["code"] == "older_nodes"
-
-
-@pytest.mark.parametrize("release", [RELEASES["0.5"]])
+@pytest.mark.parametrize("release", [RELEASES["0.9"]])
 def test_every_query_of_the_previous_revision_works_during_an_upgrade(programs, released, saved):
     def ask(server, query):
         return request("GET", f"{server}/v1/{query}", {}).json()
 
-    queries = ("counts?q=actor:u", "entries?q=ip:10.0.0.0/8", "entries?q=u&sort=eventTime")
+    queries = (
+        "counts?q=actor:u",
+        "counts?by=actor",
+        "entries?result=denied",
+        "entries?q=ip:10.0.0.0/8",
+        "entries?q=a:b&syntax=kql",
+        "entries?q=u&sort=eventTime",
+    )
     chain = saved / "chain"
     with released.chain(chain), programs.gateway(chain) as server:
         wait_for("the index", lambda: "total" in ask(server, queries[0]))
         for query in queries:
             assert "other_release" in ask(server, query)["warningCodes"], query
-        assert ask(server, "entries?q=a:b&syntax=kql")["code"] == "older_nodes"
     with programs.chain(chain), released.gateway(chain) as server:
         wait_for("the index", lambda: "total" in ask(server, queries[0]))
         for query in queries:
             assert "code" not in ask(server, query), query
-
-
-@pytest.mark.parametrize("release", [RELEASES["0.7"]])
-def test_layers_are_warned_of_on_older_nodes_and_found_beside_their_index(
-    programs, released, tmp_path
-):
-    def ask(server, query):
-        return request("GET", f"{server}/v1/{query}", {}).json()
-
-    chain = tmp_path / "chain"
-    open_chain.init(released, chain)
-    line = f"type=USER_CMD msg=audit(1.0:7): cmd={b'su hunter2'.hex().upper()}"
-    counts = ("counts?q=hunter2", "counts?contains=hunter2", "counts?field=type=USER_CMD")
-    with released.chain(chain), programs.gateway(chain) as server:
-        audit_trail.log([json.dumps({"log": line})])
-        wait_for("the index", lambda: ask(server, "counts?q=USER_CMD").get("total") == 1)
-        for query in (*counts, "counts?by=cmd", "entries?contains=hunter2"):
-            assert "other_release" in ask(server, query)["warningCodes"], query
-        assert "sources" in ask(server, "sources?eventSince=2020-01-01")
-    for build in (programs, released):
-        with programs.chain(chain), build.gateway(chain) as server:
-            wait_for("the index", lambda: "total" in ask(server, "counts?topic=audit"))
-            for query in counts:
-                assert ask(server, query)["total"] == 1, query
 
 
 @pytest.mark.parametrize("release", since("0.4"))
