@@ -50,7 +50,7 @@ impl QuorumBackend {
         // A node's page starts at the cursor's record, and must cover the range that it was asked.
         search.from = *Pager::new(&search).records().start();
         let covering = |(mut page, unevaluated): (EntryPage, u64), _| {
-            // Nodes of two revisions may derive different fields, and none has this gateway's rules.
+            // Nodes of two revisions may derive other fields, and none has this gateway's rules.
             page.entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
             page.warning = None;
             (page.complete && (page.from, page.to) == (search.from, search.to))

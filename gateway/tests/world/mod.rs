@@ -142,7 +142,7 @@ struct Shared {
     hesitation: AtomicU64,
     /// Whether the nodes are of the previous release, which refuses this one's `revision`.
     older: AtomicBool,
-    /// Whether the nodes ignore `vertex` in a list of records, and `chain` in a request for a genesis.
+    /// Whether the nodes ignore the parameters `vertex` of a list and `chain` of a genesis.
     ignores_parameters: AtomicBool,
     /// Without it, the nodes know no scans.
     scans: Mutex<Option<ScanHandler>>,

@@ -160,9 +160,9 @@ impl Api {
 
     /// Returns the backend's page of a search by postings.
     ///
-    /// A search that reads events (`is_revised`) demands this release's *revision*, which counts the
-    /// corrections of the shipped profiles. During an upgrade too few nodes may have it, and the
-    /// error is `older_nodes`. The search is then repeated without that demand, and gets a warning.
+    /// A search that reads events (`is_revised`) demands this release's *revision*, which counts
+    /// the corrections of the shipped profiles. During an upgrade too few nodes may have it, and
+    /// the error is `older_nodes`. The search is then repeated without that demand, with a warning.
     pub(crate) async fn search_once(&self, search: &Search) -> Result<Matches, ApiError> {
         match self.ledger.search(search.clone()).await {
             Err(error) if error.code() == "older_nodes" && search.event.is_revised() => {}

@@ -32,8 +32,8 @@ use std::{
 /// and the version in [`crate::SUMMARY_FORMAT`]. Of two releases, one always has a weak quorum.
 pub const FIELDS_VERSION: u8 = 3;
 
-/// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]. If too few nodes accept
-/// it, a gateway asks again without demanding it, and warns its caller.
+/// Counts the corrections of profiles and queries within [`FIELDS_VERSION`]. If too few nodes
+/// accept it, a gateway asks again without demanding it, and warns its caller.
 pub const REVISION: u8 = 6;
 
 /// The revision of 0.9, whose servers refuse some queries that name none.

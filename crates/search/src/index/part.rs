@@ -69,8 +69,8 @@ pub trait Part {
     /// As [`Self::postings`].
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()>;
 
-    /// Whether its derived fields are those of this release. Its other terms hold either way, and so
-    /// do the position, the record's time, the topic and the sender of a row.
+    /// Whether its derived fields are those of this release. Its other terms hold either way, and
+    /// so do the position, the record's time, the topic and the sender of a row.
     fn is_current(&self) -> bool;
 
     /// The topics of its entries.
