@@ -243,6 +243,24 @@ async fn entry_without_its_key_stays_until_it_is_discarded_unchecked() {
 }
 
 #[tokio::test]
+async fn only_entry_of_the_trash_stays_and_is_reported_if_its_directory_is_unknown() {
+    let chain = chain_of(1);
+    let disk = Disk::new(&chain);
+    disk.back_up(&chain).await;
+    let name = format!("{}/trash/later.name.0000000000000001-604800s", chain.id);
+    let entry = disk.root.path().join(&name);
+    fs::create_dir_all(entry.parent().unwrap()).unwrap();
+    fs::write(&entry, "of a later release").unwrap();
+    disk.age(8 * DAY);
+
+    let kept = disk.kept("prune").await;
+    let reported = Vec::from_iter(kept.iter().map(|kept| json!([kept["path"], kept["code"]])));
+    assert_eq!(reported, [json!([name, "undecodable"])]);
+    disk.attempt("prune --empty-trash").await.unwrap_err();
+    assert!(entry.exists());
+}
+
+#[tokio::test]
 async fn entry_outlives_the_damage_of_its_replacement_and_repairs_it() {
     let chain = chain_of(3);
     let mut disk = Disk::new(&chain);

@@ -28,7 +28,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Parses the name of an object in the trash. Returns `None` if it names no original.
+    /// Parses the name of an object in the trash. Returns `None` unless it names an original in a
+    /// known directory.
     pub(crate) fn of(found: ObjectMeta) -> Option<Self> {
         let key = original(&Directory::Trash.key(found.location.filename()?))?;
         let (directory, name) = Directory::split_key(&key)?;
@@ -73,7 +74,7 @@ impl ChainDir {
         written.map_err(|error| self.explain("replacing", path, error))
     }
 
-    /// Lists the trash, oldest first.
+    /// Lists the entries of the trash whose originals are in known directories, oldest first.
     pub(crate) async fn trash(&self) -> Result<Vec<Entry>, BackupError> {
         let listed = self.list(Directory::Trash).await?;
         let mut entries =

@@ -129,8 +129,9 @@ impl ChainDecoder {
             let seconds = age(found, repository.now()).max(0).unsigned_abs();
             repository.dir().is_emptying_now() || seconds >= repository.dir().trash_delay.as_secs()
         };
-        let entries = repository.dir().trash().await?;
-        if !entries.iter().any(|entry| is_old(&entry.found)) {
+        // An entry of an unknown directory counts too, so that the purge reports it.
+        let entries = repository.dir().list(Directory::Trash).await?;
+        if !entries.iter().any(|(_, found)| is_old(found)) {
             return Ok(());
         }
 
