@@ -15,6 +15,7 @@ use cretoai_bucket::{
     commands::{
         copy::{copy, copy_settled_anchor_logs},
         delete::delete_backup,
+        trash::lose_object,
         verify::verify_with,
     },
     format::key::BackupKey,
@@ -206,6 +207,24 @@ async fn copy_writes_nothing_unencrypted_of_any_chain_to_a_destination_with_a_ke
     let earlier = open().of_chain(ancestor.id);
     assert_eq!(Vec::from_iter(earlier.markers().held().await.unwrap()), ids(&earlier).await);
     assert_eq!(open().documents().client_list().await.unwrap().unwrap(), "1 mac\n{}");
+}
+
+#[tokio::test]
+async fn loss_that_was_accepted_without_a_key_stays_accepted_in_an_encrypted_copy() {
+    let store = Arc::new(InMemory::new());
+    let chain = chain_of(6);
+    let keyless = Repository::new(store.clone(), "bucket", "", chain.id, None);
+    let id = chain.verified_backup(&keyless, "prod").await;
+    let lost = keyless.backups().manifest(&id).await.unwrap().segments[2].object;
+    lose_object(&keyless, &lost.name()).await.unwrap();
+    accept_loss(&keyless, 3..=3).await.unwrap();
+
+    // The command opens its source with the key of the destination.
+    let destination = encrypted(&Arc::default(), &chain);
+    jobs::copy(&encrypted(&store, &chain), &destination).await.unwrap();
+    let holes = Inventory::open(&destination).await.unwrap().holes();
+    let holes = Vec::from_iter(holes.iter().map(|hole| (hole.first, hole.last, hole.accepted)));
+    assert_eq!(holes, [(3, 3, true)]);
 }
 
 #[tokio::test]

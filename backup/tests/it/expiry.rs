@@ -7,12 +7,14 @@ use crate::{
     continuous::{Cluster, restored},
     expired_trash::age,
     mock::Mock,
+    reader::{chain_of, encrypted},
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive_rules::status::AGE_UNCONFIRMED;
 use cretoai_backup::{
     archiver::{AgeSettings, Archiver, LiveSource},
+    jobs,
     reader::{Reader, summarize},
 };
 use cretoai_bucket::{
@@ -21,7 +23,7 @@ use cretoai_bucket::{
     commands::{
         create::{Subject, create},
         delete::delete_backup,
-        expire::{ancestors::remove_expired_ancestors, withdrawal::withdraw_cutoff},
+        expire::{ancestors::remove_expired_ancestors, epoch_ends, withdrawal::withdraw_cutoff},
         extract::extract_view,
         prune::{Request, Tracked, prune, prune_at},
         trash::lose_object,
@@ -273,6 +275,83 @@ async fn cutoff_counts_only_for_its_cluster_and_under_its_key() {
         keyed.repository(Chain::new().id).unwrap().cutoffs().newest("prod").await.unwrap(),
         None
     );
+}
+
+/// An unencrypted archive whose records 1 to 6 are only in the trash. Also returns it as `copy`
+/// opens it, with the key of the destination.
+async fn expired_without_a_key() -> (World<()>, Repository) {
+    let store = Arc::new(InMemory::new());
+    let chain = Chain::new();
+    let world = World::of(Repository::new(store.clone(), "bucket", "", chain.id, None), ()).await;
+    let oldest = world.oldest_object().await.name();
+    world.expire().await.unwrap();
+
+    let newest = world.latest().await.id;
+    let tomorrow = Timestamp::now() + Duration::from_hours(25);
+    prune_at(&world.repository, KEEP_ONE, Some(&newest), Tracked::default(), tomorrow).await;
+    assert!(!world.repository.blobs().list().await.unwrap().contains_key(&oldest));
+    (world, encrypted(&store, &chain))
+}
+
+#[tokio::test]
+async fn records_that_expired_without_a_key_stay_expired_in_an_encrypted_copy() {
+    let (world, source) = expired_without_a_key().await;
+    let destination = encrypted(&Arc::default(), &Chain::new());
+    let copied = jobs::copy(&source, &destination).await.unwrap();
+    assert_eq!((copied.first, copied.holes), (7, vec![]));
+    assert_eq!(jobs::copy(&source, &destination).await.unwrap().objects, 0, "a repeated copy");
+
+    let inventory = Inventory::open(&destination).await.unwrap();
+    let start = (inventory.first(), inventory.starts_at_cutoff(), inventory.holes());
+    assert_eq!(start, (7, true, vec![]));
+    let cutoff = world.repository.cutoffs().newest("prod").await.unwrap();
+    assert_eq!(destination.cutoffs().newest("prod").await.unwrap(), cutoff);
+    assert_eq!(epoch_ends::kept(&destination, inventory.lineage()).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn unencrypted_cutoff_gives_up_no_record_that_the_destination_has_backed_up() {
+    let (world, source) = expired_without_a_key().await;
+    let mut chain = world.node.chain.lock().await.clone();
+    for (first_on_nodes, expired, first) in [(1, None, 1), (5, Some(4), 5), (9, Some(6), 7)] {
+        let destination = encrypted(&Arc::default(), &chain);
+        chain.first = first_on_nodes;
+        chain.verified_backup(&destination, "prod").await;
+        jobs::copy(&source, &destination).await.unwrap();
+
+        let cutoff = destination.cutoffs().newest("prod").await.unwrap();
+        assert_eq!(cutoff.map(|cutoff| cutoff.sequence), expired, "from {first_on_nodes} on");
+        let inventory = Inventory::open(&destination).await.unwrap();
+        assert_eq!((inventory.first(), inventory.holes()), (first, vec![]));
+    }
+}
+
+#[tokio::test]
+async fn copy_ignores_an_unencrypted_cutoff_in_a_source_with_an_encrypted_backup() {
+    for is_newest_encrypted in [true, false] {
+        let store = Arc::new(InMemory::new());
+        let mut chain = chain_of(3);
+        let source = encrypted(&store, &chain);
+        let keyless = Repository::new(store.clone(), "bucket", "", chain.id, None);
+        let cutoff = Cutoff {
+            chain_id: chain.id.to_string(),
+            cluster: "prod".into(),
+            sequence: 3,
+            chain_hash: chain.hash.to_string(),
+            before_ms: 1005,
+            max_age_seconds: 1,
+        };
+        chain.grow(2, 0).verified_backup(&source, "prod").await;
+        if !is_newest_encrypted {
+            let writer = keyless.clone().with_plaintext_allowed(true);
+            chain.grow(1, 0).verified_backup(&writer, "prod").await;
+        }
+        keyless.cutoffs().store(&cutoff, Vec::new()).await.unwrap();
+
+        let destination = encrypted(&Arc::default(), &chain);
+        assert_eq!(jobs::copy(&source, &destination).await.unwrap().first, 1);
+        assert_eq!(destination.cutoffs().newest("prod").await.unwrap(), None);
+    }
 }
 
 #[tokio::test]

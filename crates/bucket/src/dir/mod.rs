@@ -55,6 +55,8 @@ pub struct ChainDir {
     /// objects, also those of an ancestor's objects.
     pub(crate) running_chain: Path,
     pub(crate) keyring: Keyring,
+    /// Whether this is an unencrypted archive that a program with a key only reads.
+    pub(crate) is_unencrypted_source: bool,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) trash_delay: Duration,
     /// An administrator's instruction to skip every wait of a prune.
@@ -78,6 +80,7 @@ impl ChainDir {
             running_chain: root.clone(),
             root,
             keyring: Keyring { key, old_keys: Vec::new() },
+            is_unencrypted_source: false,
             clock: Arc::new(SystemClock),
             trash_delay: DEFAULT_DELAY,
             empty_now: None,
@@ -116,6 +119,11 @@ impl ChainDir {
 
     pub(crate) const fn keys(&self) -> &Keyring {
         &self.keyring
+    }
+
+    /// Returns true if a document counts although no key authenticates it.
+    pub(crate) fn trusts_unencrypted_documents(&self) -> bool {
+        self.is_unencrypted_source || self.keyring.current_id().is_none()
     }
 
     pub(crate) const fn marks(&self) -> DamageMarks<'_> {

@@ -122,6 +122,14 @@ impl Repository {
         Self { ignores_trash: true, ..self.without_trash() }
     }
 
+    /// Returns a view in which unencrypted cutoffs and accepted losses count despite the key.
+    /// Nothing may be deleted through it.
+    pub(crate) fn trusting_unencrypted_documents(&self) -> Self {
+        let mut view = self.clone();
+        view.dir.is_unencrypted_source = true;
+        view
+    }
+
     /// Returns a view that reads through `dir`, and drops the cached listing with the trash.
     fn with_overlay(&self, dir: ChainDir) -> Self {
         let view = Self { dir, ..self.clone() };

@@ -33,7 +33,7 @@ impl<'a> DocumentStore<'a> {
         // Anybody who can write to the bucket can add an unencrypted one.
         names.retain(|((_, object), _)| {
             self.dir.keys().decrypts(object.key)
-                && (object.key.is_some() || self.dir.keys().current_id().is_none())
+                && (object.key.is_some() || self.dir.trusts_unencrypted_documents())
         });
 
         // Of two documents with the same number, the one under the current key comes first.

@@ -5,6 +5,7 @@
 
 mod receive;
 mod transfer;
+mod unencrypted;
 
 pub use receive::receive_history;
 
@@ -135,8 +136,9 @@ pub(crate) async fn copy_with(
     from: &Repository,
     to: &Repository,
 ) -> Result<(Copied, Inventory), BackupError> {
-    let from = &from.with_trash().await?;
-    let inventory = Inventory::open_source(from).await?.recheck().await?;
+    let (view, inventory) = Box::pin(unencrypted::open_source(from)).await?;
+    let from = &view;
+    let inventory = inventory.recheck().await?;
     let head = &inventory.head;
     let chains = inventory.chain_ids();
     let mut present = BTreeSet::from_iter(anchor_paths(to, &chains).await?);
@@ -222,6 +224,7 @@ pub(crate) async fn copy_with(
     {
         return Err(error);
     }
+    Box::pin(unencrypted::encrypt_cutoffs(&inventory, to)).await?;
 
     let anchors = anchor_paths(from, &chains).await?.into_iter().map(|path| (path, None));
     objects += transfer.copy_all(anchors.collect(), CONCURRENCY).await?;

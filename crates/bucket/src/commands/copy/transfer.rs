@@ -73,8 +73,10 @@ impl<'a> Transfer<'a> {
 
     /// Stores an unencrypted object under the target's key, unless the target has it intact.
     async fn encrypt(&self, path: &Path, source: &Object) -> Result<usize, BackupError> {
-        // These documents count only under a key, because anybody may have written them without.
-        if is_in(path, Directory::Cutoffs) || is_in(path, Directory::Losses) {
+        // The key would authenticate documents that anybody may have written. A cutoff permits
+        // deletes, so only `encrypt_cutoffs` stores it.
+        let is_trusted = self.from.dir().trusts_unencrypted_documents();
+        if is_in(path, Directory::Cutoffs) || (is_in(path, Directory::Losses) && !is_trusted) {
             return Ok(0);
         }
 
