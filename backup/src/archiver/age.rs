@@ -47,6 +47,8 @@ pub(super) struct Age {
     pub(super) settings: AgeSettings,
     /// Whether expiry also covers the chains that this one continues.
     pub(super) expires_ancestors: bool,
+    /// Whether the history of an earlier destination is yet to be copied.
+    pub(super) awaits_history: bool,
     review: Option<Review>,
 }
 
@@ -68,7 +70,13 @@ impl Age {
 
         let before_ms = self.settings.request().expires_before_ms(time_ms)?;
         let before = date_of(before_ms.next_multiple_of(DAY_MS));
-        let from = oldest_ms.map(|time_ms| format!(" from {}", date_of(time_ms)));
+        let loss = match oldest_ms {
+            _ if decision.is_deferred() => {
+                "may delete records that the bucket lacks so far,".to_owned()
+            }
+            Some(time_ms) => format!("would delete the records from {}", date_of(time_ms)),
+            None => "would delete the records".to_owned(),
+        };
         let in_force = match decision.days_in_force {
             Some(days) => format!("{days} days stay in force"),
             None => "nothing expires".to_owned(),
@@ -77,10 +85,8 @@ impl Age {
             self.settings.confirmed_before.map(|date| format!("{date} is no confirmation of it; "));
 
         Some(format!(
-            "the age of {days} days would delete the records{} until {before}, so {in_force}; \
-             {}correct it, or confirm it with spec.backup.records.confirmExpiryBefore or \
-             --confirm-expiry-before {before}",
-            from.unwrap_or_default(),
+            "the age of {days} days {loss} until {before}, so {in_force}; {}correct it, or confirm \
+             it with spec.backup.records.confirmExpiryBefore or --confirm-expiry-before {before}",
             wrong_date.unwrap_or_default()
         ))
     }
@@ -153,12 +159,14 @@ impl AgeReviewer {
 
         let mut log = self.log.lock().await;
         let request = settings.request();
+        let awaits_history = self.state().awaits_history;
         let review = log.review(
             &self.context.repository,
             inventory,
             &self.context.cluster,
             request,
             running_days,
+            awaits_history,
         );
         let review = Box::pin(review).await?;
 

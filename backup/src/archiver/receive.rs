@@ -50,6 +50,7 @@ impl Archiver {
     ) -> impl Future<Output = ()> {
         let pending = Some(format!("{KEEP} until its history is copied"));
         *self.reception() = Reception { pending, awaits_anchor_logs: true, is_complete: false };
+        self.age.state().awaits_history = true;
 
         async move {
             let mut backoff = self.context.max_lag / super::context::ROUNDS;
@@ -70,6 +71,7 @@ impl Archiver {
 
             self.take_inventory().await;
             // The history has brought older records, and the log of the ages.
+            self.age.state().awaits_history = false;
             if let Err(error) = self.age.review_again().await {
                 warn!(%error, "the age is reviewed again before the next expiry");
             }

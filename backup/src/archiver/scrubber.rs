@@ -127,8 +127,9 @@ impl Scrubber {
         let inventory = Box::pin(async {
             let inventory = inventory?.maintain().await?;
             self.state().identity = Some(inventory.identity().await?);
-            let is_reviewed = self.age.state().decision().is_some();
-            if !is_reviewed && let Err(error) = self.age.review(&inventory).await {
+            let needs_review =
+                self.age.state().decision().is_none_or(|decision| decision.is_deferred());
+            if needs_review && let Err(error) = self.age.review(&inventory).await {
                 warn!(%error, "nothing expires while the age in force is unknown");
             }
             Ok::<_, BackupError>((inventory.maintain_orders().await?, inventory))

@@ -25,7 +25,7 @@ use cretoai_bucket::{
 };
 use cretoai_control::archiver::ArchiverStatus;
 use futures::TryStreamExt;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -128,6 +128,25 @@ async fn age_in_force_reaches_a_destination_that_needs_no_record_of_the_earlier_
     assert_eq!(problems_of(&new, unconfirmed).await, ["age_unconfirmed"]);
     assert!(receive(&chain, &old, &new).await.history_received);
     assert_eq!(problems_of(&new, unconfirmed).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn age_that_gives_up_no_record_takes_effect_once_the_history_has_arrived() {
+    let mut chain = Chain::raised();
+    chain.start_ms = (Timestamp::now() - Duration::from_hours(1)).as_millisecond().unsigned_abs();
+    let [old, new] = [(); 2].map(|()| encrypted(&Arc::default(), &chain));
+    chain.grow(2, 0).verified_backup(&old, "prod").await;
+    chain.grow(2, 0).first = 3;
+
+    let settings = AgeSettings { max_age_days: Some(30), ..AgeSettings::default() };
+    let archiver = Cluster::of(&chain).archiver(&new).with_age(settings);
+    let reception = archiver.receive_from(Ok(old), Duration::ZERO);
+    archiver.merge().await.unwrap();
+    assert!(archiver.round().await.unwrap());
+    assert!(archiver.status_and_problems().1.contains(&"age_unconfirmed"));
+
+    timeout(TIMEOUT, reception).await.unwrap();
+    assert_eq!(archiver.status_and_problems().1, [""; 0]);
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ use cretoai_bucket::{
         verify::{mark_verified, verify},
     },
     format::key::BackupKey,
-    inventory::Inventory,
+    inventory::{Inventory, accept_loss},
     listing::Paging,
     replay::timeline::TimelineView,
     repository::Repository,
@@ -490,6 +490,69 @@ async fn archive_without_a_log_has_the_age_of_its_cutoff_and_goes_on_expiring_by
     assert!(cutoff.sequence > end.sequence);
     assert_eq!(cutoff.max_age_seconds, end.max_age_seconds);
     assert_eq!(problems_with(&world, unconfirmed(2)).await, [""; 0]);
+}
+
+/// A new destination with records 3 to 8 of the third day and two of the sixth. Its clock shows the
+/// noon after the former for an hour, and then the seventh day. Also returns the earlier
+/// destination, which has records 1 and 2 of day 0.
+async fn moved_world() -> (World<()>, Repository) {
+    let mut chain = Chain::raised();
+    let earlier = crate::in_memory(&chain);
+    chain.grow(2, 0).verified_backup(&earlier, "prod").await;
+    chain.first = 3;
+    chain.start_ms += 3 * 86_400_000;
+    chain.grow(2, 0).grow(2, 0).grow(2, 0);
+
+    let repository = crate::in_memory(&chain);
+    let node =
+        Node { chain: Arc::new(chain.into()), watermark: Arc::default(), is_byzantine: false };
+    let mut world = World { mock: (), repository, node };
+    world.grow_after(3).await;
+
+    let [before, after] =
+        [84, 168].map(|hours| Timestamp::UNIX_EPOCH + Duration::from_hours(hours));
+    world.repository = with_jump(&world.repository, before, after);
+    (world, earlier)
+}
+
+fn needs_confirmation(archiver: &Archiver) -> bool {
+    archiver.status_and_problems().1.contains(&AGE_UNCONFIRMED)
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_age_stores_no_cutoff_over_a_history_that_has_not_arrived() {
+    for sign in [None, Some("a stuck copy"), Some("a hole")] {
+        let (world, earlier) = moved_world().await;
+        let archiver = world.archiver().with_age(unconfirmed(1));
+        if sign == Some("a stuck copy") {
+            drop(archiver.receive_from(Ok(earlier), Duration::ZERO));
+        } else if sign == Some("a hole") {
+            let history = Inventory::open(&earlier).await.unwrap();
+            history.record_start_in(&world.repository).await.unwrap();
+        }
+        archiver.check_trash().await.unwrap();
+        assert_eq!(needs_confirmation(&archiver), sign.is_some(), "{sign:?}");
+
+        // The records are old before and after the second wait.
+        let delay = Duration::from_hours(2);
+        tokio::time::timeout(5 * delay / 2, archiver.run_expiry(delay)).await.unwrap_err();
+        let cutoff = world.repository.cutoffs().newest("prod").await.unwrap();
+        assert_eq!(cutoff.is_some(), sign.is_none(), "{sign:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_age_takes_effect_once_the_loss_of_the_older_records_is_accepted() {
+    let (world, earlier) = moved_world().await;
+    let history = Inventory::open(&earlier).await.unwrap();
+    history.record_start_in(&world.repository).await.unwrap();
+    let archiver = world.archiver().with_age(unconfirmed(1));
+    archiver.take_inventory().await;
+    assert!(needs_confirmation(&archiver));
+
+    accept_loss(&world.repository, 1..=2).await.unwrap();
+    archiver.take_inventory().await;
+    assert!(!needs_confirmation(&archiver));
 }
 
 /// A chain that continues ten records in objects of two. The restore discarded two more, and the

@@ -11,6 +11,8 @@
 //!    One that is meant for another age, or is left in a manifest, thus covers no mistake.
 //! 5. A ledger's first expiry is announced [`NOTICE_MS`] ahead. Unless the age was confirmed, the
 //!    expiry waits until that notice has passed, or the age itself if that is shorter.
+//! 6. While older records may yet arrive, as from an earlier destination, rule 2 admits no new age.
+//!    It is deferred: the earlier one stays in force, and nothing is logged until they are there.
 //!
 //! For example, a ledger of 61 days has the age 365, and gets 36. That would give up 25 days of
 //! records, so 365 stays in force. Had the ledger been 20 days old, 36 would take effect, and its
@@ -97,6 +99,8 @@ pub struct Observation<'a> {
     pub log: &'a [Change],
     /// The time of the oldest record that has not expired, if there is one.
     pub oldest_ms: Option<u64>,
+    /// Whether the ledger may have older records than that one, which the bucket lacks so far.
+    pub may_lack_older: bool,
     /// Whether records have expired before.
     pub has_cutoff: bool,
     /// The present time.
@@ -106,7 +110,7 @@ pub struct Observation<'a> {
 /// The result of [`decide`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The entry that the log must have for the request.
+    /// The entry that the log must have for the request, unless that is deferred.
     pub change: Change,
     /// The age by which records expire.
     pub days_in_force: Option<u64>,
@@ -122,12 +126,18 @@ impl Decision {
     pub fn needs_confirmation(&self) -> bool {
         self.days_in_force != self.change.days
     }
+
+    /// Whether that wait may also end with the arrival of the older records (rule 6).
+    #[must_use]
+    pub fn is_deferred(&self) -> bool {
+        self.needs_confirmation() && self.change.state == State::Set
+    }
 }
 
 /// Applies the rules.
 #[must_use]
 pub fn decide(request: Request, observation: Observation<'_>) -> Decision {
-    let Observation { log, oldest_ms, has_cutoff, now_ms } = observation;
+    let Observation { log, oldest_ms, may_lack_older, has_cutoff, now_ms } = observation;
     let (before, logged) = match log.split_last() {
         Some((last, before)) if last.days == request.days => (before, Some(*last)),
         _ => (log, None),
@@ -149,6 +159,9 @@ pub fn decide(request: Request, observation: Observation<'_>) -> Decision {
     let mut in_force = Some(change);
     if !change.takes_effect(earlier, oldest_ms) {
         change.state = State::Unconfirmed;
+        in_force = earlier;
+    } else if may_lack_older && logged.is_none() && !change.takes_effect(earlier, Some(0)) {
+        // The records that the bucket lacks may have any age.
         in_force = earlier;
     }
 

@@ -11,6 +11,7 @@ struct Ledger {
     log: Vec<Change>,
     /// The day of the oldest record that has not expired, counted from [`START`].
     oldest: u64,
+    may_lack_older: bool,
 }
 
 const fn time_ms(day: u64) -> u64 {
@@ -23,13 +24,16 @@ impl Ledger {
         let observation = Observation {
             log: &self.log,
             oldest_ms: Some(time_ms(self.oldest)),
+            may_lack_older: self.may_lack_older,
             has_cutoff: self.oldest > 0,
             now_ms: time_ms(day),
         };
         let decision = decide(request, observation);
 
-        self.log.pop_if(|last| last.time_ms == decision.change.time_ms);
-        self.log.push(decision.change);
+        if !decision.is_deferred() {
+            self.log.pop_if(|last| last.time_ms == decision.change.time_ms);
+            self.log.push(decision.change);
+        }
         decision
     }
 
@@ -123,6 +127,32 @@ fn age_needs_a_confirmation_for_older_records_that_arrive_later() {
     assert_eq!(ledger.set(100, 36), Some(36));
     ledger.oldest = 0;
     assert_eq!(ledger.set(101, 36), None);
+}
+
+#[test]
+fn new_age_is_deferred_while_older_records_may_arrive() {
+    for (oldest, in_force) in [(0, None), (80, Some(36))] {
+        let mut ledger = Ledger { oldest: 90, may_lack_older: true, ..Ledger::default() };
+        let decision = ledger.decide(100, Some(36), None);
+        assert!(decision.is_deferred() && decision.needs_confirmation());
+        assert_eq!(decision.days_in_force, None);
+
+        ledger.oldest = oldest;
+        ledger.may_lack_older = false;
+        assert_eq!(ledger.set(101, 36), in_force, "with records from day {oldest} on");
+    }
+}
+
+#[test]
+fn age_that_is_in_force_longer_or_confirmed_is_not_deferred() {
+    let mut ledger = Ledger { oldest: 90, ..Ledger::default() };
+    ledger.set(100, 36);
+    ledger.may_lack_older = true;
+
+    assert_eq!(ledger.set(101, 36), Some(36));
+    assert_eq!(ledger.set(102, 40), Some(40));
+    assert_eq!(ledger.set(103, 30), Some(40));
+    assert_eq!(ledger.decide(104, Some(30), Some(74)).days_in_force, Some(30));
 }
 
 #[test]

@@ -47,6 +47,8 @@ impl AgeLog {
     /// An archive may be older than the log. Its age is then the longer one of its cutoff's and of
     /// `running_days`, with which its last archiver has run.
     ///
+    /// With `awaits_history`, an earlier destination is yet to be copied.
+    ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn review(
@@ -56,6 +58,7 @@ impl AgeLog {
         cluster: &str,
         request: Request,
         running_days: Option<u64>,
+        awaits_history: bool,
     ) -> Result<Review, BackupError> {
         let tag = owner_tag(cluster);
         let cutoff = inventory.cutoff();
@@ -77,13 +80,15 @@ impl AgeLog {
         let observation = Observation {
             log: &log,
             oldest_ms: oldest_ms.filter(|_| crate::guard!(AgeNeedsConfirmation)),
+            may_lack_older: awaits_history || starts_with_open_hole(inventory),
             has_cutoff: cutoff.is_some(),
             now_ms: repository.now().as_millisecond().max(0).unsigned_abs(),
         };
         let decision = rules::decide(request, observation);
 
         // A ledger that has never had an age needs no log.
-        if !log.is_empty() || request.days.is_some() {
+        let needs_log = !log.is_empty() || request.days.is_some();
+        if needs_log && !decision.is_deferred() {
             new_entries.push(decision.change);
         }
         new_entries.dedup();
@@ -137,6 +142,12 @@ pub(crate) async fn copy_log(
         }
     }
     Ok(())
+}
+
+/// Returns true if a hole that nobody has accepted precedes the oldest record that can be read.
+fn starts_with_open_hole(inventory: &Inventory) -> bool {
+    let mut unreadable = inventory.spans.iter().take_while(|span| span.fault.is_some());
+    unreadable.any(|span| !span.is_accepted)
 }
 
 /// Returns the log of the ledger, oldest chain first.
