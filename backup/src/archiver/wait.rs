@@ -1,8 +1,10 @@
 //! Stores the running time that the next expiry has waited, so that it adds up across restarts.
 
 use anyhow::Result;
-use cretoai_bucket::{BackupError, format::Directory, repository::Repository};
-use jiff::{SignedDuration, Timestamp};
+use cretoai_bucket::{
+    BackupError, commands::expire::age::RECENT_USE, format::Directory, repository::Repository,
+};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tracing::warn;
@@ -10,8 +12,6 @@ use tracing::warn;
 /// How often the wait is saved within one delay.
 pub(super) const SAVES: u32 = 24;
 pub(super) const DAY_SECONDS: u64 = 24 * 3600;
-/// An older wait may be from before the age was removed.
-const RECENT_WAIT: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// The running time since the archiver read its clock for the next expiry.
 #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub(super) async fn running_age_days(repository: &Repository) -> Result<Option<u
         Err(error) if error.is_unreadable() => None,
         wait => wait?,
     };
-    let recent = wait.filter(|wait| now.duration_since(wait.before) <= RECENT_WAIT);
+    let recent = wait.filter(|wait| now.duration_since(wait.before) <= RECENT_USE);
     Ok(recent.map(|wait| wait.max_age.as_secs() / DAY_SECONDS))
 }
 

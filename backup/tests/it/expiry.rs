@@ -476,15 +476,34 @@ async fn age_in_force_survives_a_pause_and_a_restore_under_another_name_but_not_
     assert_eq!(problems_with(&world, unconfirmed(30)).await, [AGE_UNCONFIRMED]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn archive_without_a_log_has_the_age_of_its_cutoff_and_goes_on_expiring_by_it() {
-    let world = World::of_three_days().await;
+/// An archive without a log of ages, and its cutoff. That has an age of two days, and was computed
+/// `days_ago`. The records go on for four more days.
+async fn cutoff_without_a_log(days_ago: u64) -> (World<()>, Cutoff) {
+    let world = World::of(crate::in_memory(&Chain::new()), ()).await;
+    let today = Timestamp::now().as_second().unsigned_abs() / 86_400;
+    world.grow_after(today - days_ago).await;
+
     let archiver = world.archiver().with_age(age(None));
-    let end = archiver.expire(Duration::from_hours(48), Timestamp::MAX).await.unwrap().unwrap();
+    let cutoff = archiver.expire(Duration::from_hours(48), Timestamp::MAX).await.unwrap().unwrap();
     archiver.merge().await.unwrap();
     world.grow_after(1).await;
     world.grow_after(3).await;
+    (world, cutoff)
+}
 
+#[tokio::test(start_paused = true)]
+async fn archive_without_a_log_takes_no_age_from_an_old_cutoff() {
+    let (world, old) = cutoff_without_a_log(30).await;
+    for days in [1, 2] {
+        assert_eq!(problems_with(&world, unconfirmed(days)).await, [AGE_UNCONFIRMED]);
+        let cutoff = world.repository.cutoffs().newest("prod").await.unwrap();
+        assert_eq!(cutoff.as_ref(), Some(&old), "{days} days");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn archive_without_a_log_has_the_age_of_its_recent_cutoff_and_goes_on_expiring_by_it() {
+    let (world, end) = cutoff_without_a_log(5).await;
     assert_eq!(problems_with(&world, unconfirmed(1)).await, [AGE_UNCONFIRMED]);
     let cutoff = world.repository.cutoffs().newest("prod").await.unwrap().unwrap();
     assert!(cutoff.sequence > end.sequence);

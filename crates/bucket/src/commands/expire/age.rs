@@ -6,16 +6,23 @@
 
 use crate::{
     BackupError,
+    clock::timestamp,
     format::{Directory, manifest::owner_tag},
     inventory::Inventory,
     repository::Repository,
+    stores::computed_ms,
 };
 use cretoai_archive_rules::{
     age as rules,
     age::{Change, Decision, Observation, Request, State},
 };
+use cretoai_control::archiver::Cutoff;
+use jiff::{SignedDuration, Timestamp};
 use object_store::path::Path;
 use std::collections::BTreeSet;
+
+/// In an archive without a log, an age that was last in use before this may have been removed.
+pub const RECENT_USE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 const PREFIX: &str = "age-";
 const NO_AGE: &str = "none";
@@ -44,8 +51,9 @@ pub struct AgeLog {
 impl AgeLog {
     /// Logs the request of `cluster`, and returns the age in force.
     ///
-    /// An archive may be older than the log. Its age is then the longer one of its cutoff's and of
-    /// `running_days`, with which its last archiver has run.
+    /// An archive of release 0.9 has no log. Its age is the longer one of its cutoff's and of
+    /// `running_days`, with which its last archiver has run. An old cutoff alone sets none, because
+    /// the age may have been removed since.
     ///
     /// With `awaits_history`, an earlier destination is yet to be copied.
     ///
@@ -65,7 +73,9 @@ impl AgeLog {
         let mut log = log(inventory, &tag);
         let mut new_entries = Vec::new();
         if log.is_empty() {
-            let cutoff_days = cutoff.map(|cutoff| cutoff.max_age_seconds / DAY_SECONDS);
+            let now = repository.now();
+            let current = cutoff.filter(|cutoff| running_days.is_some() || is_recent(cutoff, now));
+            let cutoff_days = current.map(|cutoff| cutoff.max_age_seconds / DAY_SECONDS);
             let days = cutoff_days.max(running_days);
             if days.is_some() {
                 log.push(Change { time_ms: 0, days, state: State::Confirmed });
@@ -142,6 +152,10 @@ pub(crate) async fn copy_log(
         }
     }
     Ok(())
+}
+
+fn is_recent(cutoff: &Cutoff, now: Timestamp) -> bool {
+    now.duration_since(timestamp(computed_ms(cutoff))) <= RECENT_USE
 }
 
 /// Returns true if a hole that nobody has accepted precedes the oldest record that can be read.
