@@ -220,6 +220,26 @@ async fn restore_to_a_point_names_the_final_records_before_it_that_it_leaves_out
 }
 
 #[tokio::test]
+async fn restore_that_cannot_list_says_that_it_has_not_sought_holes_and_goes_on() {
+    let (mock, chain) = (Mock::start("access-key").await, chain_of(3));
+    let id = chain.verified_backup(&open(&mock, &chain), "prod").await;
+    let lost = open(&mock, &chain).backups().manifest(&id).await.unwrap().segments[1].object.name();
+    let request = Request { id, ..latest() };
+    assert_eq!(check(&open(&mock, &chain), &request).await.1, [""; 0]);
+
+    mock.state().unlistable = Some(chain.id.to_string());
+    let (found, codes) = check(&open(&mock, &chain), &request).await;
+    assert!(codes.contains(&"unchecked_records"), "{codes:?}");
+    assert_eq!(found.restore(Vec::new()).await.unwrap().sequence, 3);
+
+    mock.state().objects.retain(|path, _| !path.ends_with(&lost));
+    let (found, codes) = check(&open(&mock, &chain), &request).await;
+    assert!(codes.contains(&"unchecked_records"), "{codes:?}");
+    let error = found.restore(Vec::new()).await.unwrap_err();
+    assert!(error.to_string().contains(&lost), "{error}");
+}
+
+#[tokio::test]
 async fn dry_run_needs_no_node_and_writes_nothing() {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
     let id = chain.grow(2, 0).survivor(3).backup(&open(&mock, &chain), "prod").await.unwrap().id;

@@ -14,7 +14,7 @@
 //! 5. A form that would refuse a successor also refuses if it cannot look for one. Credentials
 //!    that only allow reading the backup suffice for a Job.
 //! 6. A switchover needs its exact end and every record. Otherwise a hole is a warning, which the
-//!    user of a replica has to confirm.
+//!    user of a replica has to confirm. So is a search for holes that has failed.
 //! 7. A start after a hidden entry needs the user's consent.
 //! 8. Every other loss is a warning with a code of its own: a late start, later records that no
 //!    backup proves, final records before the requested point, and orders that cannot be seen.
@@ -113,6 +113,8 @@ pub struct Holes {
     pub matches_end: Option<bool>,
     /// Whether the bucket lacks records that the restore needs.
     pub has_missing: bool,
+    /// Whether the search for such records has failed.
+    pub is_unchecked: bool,
     /// Whether the nodes would start after a hidden entry, and the user has not accepted that.
     pub skips_hidden: bool,
     /// Why the nodes start later than the request implies.
@@ -153,6 +155,8 @@ pub enum Concern<Id> {
     OtherEnd,
     /// The bucket lacks records.
     MissingRecords,
+    /// The bucket could not be searched for missing records.
+    UncheckedRecords,
     /// The nodes would start after a hidden entry.
     HiddenEntry,
     /// The nodes do not get the oldest records.
@@ -180,6 +184,7 @@ impl<Id> Concern<Id> {
             Self::StaleRequest(_) => "stale_request",
             Self::OtherEnd => "other_end",
             Self::MissingRecords => "missing_records",
+            Self::UncheckedRecords => "unchecked_records",
             Self::HiddenEntry => "hidden_entry",
             Self::LateStart(LateStart::AfterHole) => "start_after_hole",
             Self::LateStart(LateStart::AfterHidden) => "start_after_hidden",
@@ -263,9 +268,14 @@ pub fn decide<Id: Copy>(chains: &Chains<Id>, holes: Holes, intent: Intent) -> De
     if holes.matches_end == Some(false) {
         found.push((Concern::OtherEnd, Action::Refuse));
     }
+    let is_switchover = holes.matches_end.is_some();
+    let for_hole =
+        if is_switchover { Action::Refuse } else { when(intent.is_replica, Action::Confirm) };
     if holes.has_missing {
-        let action = when(intent.is_replica, Action::Confirm);
-        found.push((Concern::MissingRecords, holes.matches_end.map_or(action, |_| Action::Refuse)));
+        found.push((Concern::MissingRecords, for_hole));
+    }
+    if holes.is_unchecked {
+        found.push((Concern::UncheckedRecords, for_hole));
     }
     if holes.skips_hidden {
         found.push((Concern::HiddenEntry, Action::Refuse));

@@ -128,6 +128,14 @@ fn hole_is_refused_by_a_switchover_and_confirmed_in_a_replica() {
 }
 
 #[test]
+fn failed_search_for_holes_counts_like_a_hole() {
+    for (matches_end, row) in [(None, "cc cc cc cc"), (Some(true), "RR RR RR RR")] {
+        let holes = Holes { matches_end, is_unchecked: true, ..Holes::default() };
+        check(&Chains::default(), holes, (row, "unchecked_records"), |intent| !intent.is_replica);
+    }
+}
+
+#[test]
 fn every_other_loss_is_a_warning_with_its_code() {
     let none = Holes::default();
     let late = |cause| Holes { late_start: Some(cause), ..none };

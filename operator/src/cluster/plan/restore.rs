@@ -53,14 +53,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The codes of a Job's warnings that mean no rollback, that is, no unintended loss of records.
 ///
 /// A tail is the final records after the old chain's last checkpoint, which a person submits again.
-/// The nodes themselves report a tail that is still pending.
-const HARMLESS_WARNINGS: [&str; 7] = [
+/// The nodes themselves report a tail that is still pending. A Job that could not search for
+/// holes has read all restored records by its end, and names a late start with another code.
+const HARMLESS_WARNINGS: [&str; 8] = [
     "abandoned_chain",
     "copied_chain",
     "omitted_records",
     "tail_inherited",
     "tail_of_ancestor",
     "tail_pending",
+    "unchecked_records",
     "unrelated_chain",
 ];
 
@@ -646,7 +648,9 @@ mod tests {
                 json!({ "warning": "why", "warningCodes": ["destination_unwritable", code] });
             assert_eq!(warning(&result.to_string()).unwrap().kind, kind, "{code}");
         }
-        for (code, is_rollback) in [("tail_pending", false), ("tail_unproved", true)] {
+        for (code, is_rollback) in
+            [("tail_pending", false), ("unchecked_records", false), ("tail_unproved", true)]
+        {
             let result = format!(r#"{{"warning":"why","warningCodes":["{code}"]}}"#);
             assert_eq!(warning(&result).is_some(), is_rollback, "{result}");
         }

@@ -33,7 +33,6 @@ use cretoai_control::archive::ArchiveClient;
 use futures::future::try_join_all;
 use std::{ops::RangeInclusive, time::Duration};
 use tokio::time::{Instant, sleep};
-use tracing::warn;
 
 /// The pause between two checks of a bucket that lacks something.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,6 +69,8 @@ pub struct Preflight {
     pub(super) late_start: Option<(LateStart, String)>,
     /// Describes the later records that the bucket shows, and that no backup proves.
     pub(super) unverified: Option<String>,
+    /// The reason why the search for holes has failed, so that `missing` may be incomplete.
+    pub(super) search_error: Option<String>,
     selection: Selection,
     /// The selection without the records before its start, until they are read.
     trimmed: Option<Trimmed>,
@@ -122,13 +123,11 @@ impl Preflight {
         // After a lost page, the selection is an older backup, whose increments may have gaps.
         let read = if crate::guard!(PreflightFindsSelectedGaps) { selected } else { &timeline };
         let head = head.filter(|_| read.id == timeline.id);
-        let holes = match Box::pin(holes(&repository, read, head)).await {
-            // Credentials for a restore may allow reading alone.
-            Err(error) if !request.needs_whole_history() => {
-                warn!(%error, "cannot list the history, so only the restore can find a hole");
-                Vec::new()
-            }
-            holes => holes.map_err(Failure::of_search)?,
+        let (holes, search_error) = match Box::pin(holes(&repository, read, head)).await {
+            Ok(holes) => (holes, None),
+            Err(error) if request.needs_whole_history() => return Err(Failure::of_search(error)),
+            // Credentials may allow reading alone, and the delivery reads all that it needs.
+            Err(error) => (Vec::new(), Some(error.to_string())),
         };
 
         let wants_all =
@@ -216,6 +215,7 @@ impl Preflight {
             hidden,
             late_start,
             unverified: later,
+            search_error,
             selection,
             trimmed: Some(trimmed),
         })

@@ -145,6 +145,7 @@ impl Findings {
         let holes = contents.map_or_else(Holes::default, |preflight| Holes {
             matches_end: request.end.map(|end| end == end_of(preflight)),
             has_missing: !preflight.missing.is_empty(),
+            is_unchecked: preflight.search_error.is_some(),
             skips_hidden: preflight.hidden.is_some() && !request.starts_after_hidden,
             late_start: preflight.late_start.as_ref().map(|(cause, _)| *cause),
             has_unverified: preflight.unverified.is_some(),
@@ -250,6 +251,13 @@ impl Findings {
                 format!("the bucket ends at {}, and not at {end}", end_of(preflight))
             }),
             Concern::MissingRecords => contents.and_then(Preflight::missing_warning),
+            Concern::UncheckedRecords => contents.and_then(|preflight| {
+                Some(format!(
+                    "cannot tell whether the bucket lacks records, so a hole shows only when the \
+                     restore reads them: {}",
+                    preflight.search_error.as_ref()?
+                ))
+            }),
             Concern::HiddenEntry => contents.and_then(|preflight| {
                 Some(format!(
                     "this restore leaves out the erasure order for an entry of record {}, so the \
@@ -310,6 +318,9 @@ fn advice(concern: Concern<Hash>, form: Form) -> String {
         Concern::Chain(..) | Concern::StaleRequest(_) => {
             "if your records confirm that ID, pass it as --chain-id, or leave its records out with \
              --roll-back"
+        }
+        Concern::UncheckedRecords => {
+            "let the credentials list the bucket, or restore without --end"
         }
         Concern::OtherEnd => "if the chain has run since, stop it and pass its new end",
         Concern::OmittedRecords => "name a later point, or none",
