@@ -361,8 +361,7 @@ struct VerifyArguments {
     #[arg(long, help_heading = "Retention")]
     prune: bool,
     /// Backups that the operator believes to be there. The result of --prune names those that are
-    /// gone. They come as a variable, because the programs of earlier releases refuse an argument
-    /// that they do not know.
+    /// gone.
     #[arg(
         long,
         env = "CRETO_BACKUPS_LISTED",

@@ -225,13 +225,13 @@ impl ArchiveSource for Frozen<'_> {
         Ok(encode(&self.lineage).into())
     }
 
-    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        Ok(Some(ArchiveInfo {
+    async fn info(&self) -> Result<ArchiveInfo, ControlError> {
+        Ok(ArchiveInfo {
             blocks: true,
             first: self.first,
             end: self.end(),
             requires_archived: self.requires_archived,
-        }))
+        })
     }
 
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {

@@ -332,9 +332,9 @@ impl ArchiveSource for Chain {
         Ok(records.flat_map(|(_, frames)| &frames[..2]).flat_map(Frame::to_bytes).collect())
     }
 
-    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+    async fn info(&self) -> Result<ArchiveInfo, ControlError> {
         let (blocks, end) = (self.is_raised, self.records.len() as u64);
-        Ok(Some(ArchiveInfo { blocks, first: self.first, end, requires_archived: false }))
+        Ok(ArchiveInfo { blocks, first: self.first, end, requires_archived: false })
     }
 
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {

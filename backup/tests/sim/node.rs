@@ -241,9 +241,12 @@ impl ArchiveSource for Client {
             .await
     }
 
-    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        let info = |first| {
-            Some(ArchiveInfo { blocks: true, first, end: self.opened_at, requires_archived: true })
+    async fn info(&self) -> Result<ArchiveInfo, ControlError> {
+        let info = |first| ArchiveInfo {
+            blocks: true,
+            first,
+            end: self.opened_at,
+            requires_archived: true,
         };
         self.request("info", |world| Ok(info(world.nodes[self.node].first))).await
     }

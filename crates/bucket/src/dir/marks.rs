@@ -5,7 +5,7 @@
 //! read. Where the bucket refuses that delete, a newer `MARK.repaired` cancels the mark.
 //!
 //! The mark of an object whose reads keep failing starts with `failing-`. Such an object may be
-//! intact, and release 0.5, which would take it for damaged, ignores a mark with that name.
+//! intact, so its mark must differ from that of a damaged one.
 
 use super::ChainDir;
 use crate::{BackupError, format::Directory};

@@ -95,7 +95,7 @@ mod tests {
             let data: Vec<u8> = (0..length).map(|offset| (offset % 251) as u8).collect();
             let frame = pack_raw(&data).unwrap();
             assert_eq!(frame.len() as u64, raw_size(length));
-            assert!(raw_size(length) <= max_packed_size(data.len()), "0.8 would call it too large");
+            assert!(raw_size(length) <= max_packed_size(data.len()), "it exceeds the read limit");
             assert_eq!(stated_length(&frame, usize::MAX), Ok(data.len()));
             assert_eq!(unpack(&frame, data.len()).unwrap(), data);
             for range in [0..length, length / 3..length / 2 + 1, length - 1..length] {

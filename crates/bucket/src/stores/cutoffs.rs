@@ -7,7 +7,7 @@
 //!
 //! Its document also has the headers of the expired records that [end
 //! epochs](crate::commands::expire::epoch_ends). Each new document takes them over from the
-//! previous ones. Releases before 0.9 ignore them.
+//! previous ones.
 
 use super::{DocumentStore, PageStore};
 use crate::{

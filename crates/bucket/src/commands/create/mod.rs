@@ -68,10 +68,8 @@ pub trait ArchiveSource: Sync {
     async fn lineage(&self) -> Result<Bytes, ControlError>;
     /// Returns the frames of one segment, starting at the record `from`.
     async fn records(&self, from: u64) -> Result<Bytes, ControlError>;
-    /// Returns the archive's range and format. `None` stands for frames from the first record on.
-    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        Ok(None)
-    }
+    /// Returns the archive's range and format.
+    async fn info(&self) -> Result<ArchiveInfo, ControlError>;
     /// Returns the blocks of one segment, starting at the record `from`. It is called only if
     /// [`Self::info`] says that the archive has blocks.
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
@@ -101,8 +99,8 @@ impl ArchiveSource for ArchiveClient {
         Self::records(self, from).await
     }
 
-    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
-        Self::info(self).await.map(Some)
+    async fn info(&self) -> Result<ArchiveInfo, ControlError> {
+        Self::info(self).await
     }
 
     async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
@@ -244,9 +242,8 @@ async fn attempt(
     repository.trust().check_pin("the node's archive", &lineage)?;
     Box::pin(check_encryption(repository, &subject.cluster, &lineage)).await?;
 
-    let info = tried(|| node.info()).await?;
-    let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
-    if crate::guard!(NewArchiveOwesAll, info.is_some_and(|info| info.requires_archived)) {
+    let ArchiveInfo { blocks, first, requires_archived, .. } = tried(|| node.info()).await?;
+    if crate::guard!(NewArchiveOwesAll, requires_archived) {
         repository.markers().require_whole_ledger().await?;
     }
 

@@ -133,7 +133,7 @@ impl Findings {
         let is_after = |chain_id, time: Option<Timestamp>| {
             newest(chain_id).zip(time).is_some_and(|(backup, time)| backup.made_at > time)
         };
-        // A restore by ID alone is all that 0.1 had, and may be repeated, so it is never stale.
+        // A request with only an ID has no time, and names its backup, so it is never stale.
         let requested_at =
             request.requested_at.or((request.id == LATEST).then_some(Timestamp::MIN));
         let made_at = contents.map(|preflight| preflight.timeline.manifest.made_at);
