@@ -346,7 +346,7 @@ impl ReadBackend for TieredBackend {
         async move {
             match self.live.ordered(lane, height).await {
                 Err(error) if error.code() == "pruned" => {
-                    Ok(Sequence(self.archived_vertex(lane, height).await?.view.sequence))
+                    Ok(Sequence(self.archived_vertex(lane, height).await?.sequence))
                 }
                 result => result,
             }
