@@ -55,6 +55,12 @@ pub enum SpecError {
         other field"
     )]
     Members,
+    /// A new chain of several owners would serve anybody, and the spec does not accept that.
+    #[error(
+        "a chain of several owners has no gateway, so every pod of this namespace could read and \
+        write it, in the clear; set spec.api.disabled to true to accept that"
+    )]
+    OpenAccess,
     /// An owner expels itself. Once it has left, it could not submit the reconfiguration that
     /// removes its own admin key.
     #[error(
@@ -145,6 +151,7 @@ impl Cluster {
         let status = cluster.status.as_ref();
         check_validator_count(&spec, status, replicas, external.len())?;
         check_gateway_reach(&spec, status, replicas, external.len())?;
+        check_open_access(&resolved.portable, status)?;
 
         check_admin_secret(&spec, &names)?;
         let signer = cluster.spec.keys.signer();
@@ -191,6 +198,20 @@ fn replica_count(spec: &CretoClusterSpec) -> Result<usize, SpecError> {
         count @ (1 | 3..=31) => usize::try_from(count).map_err(|_| SpecError::Replicas(count)),
         other => Err(SpecError::Replicas(other)),
     }
+}
+
+/// Refuses to start a chain of several owners until the spec states that it has no gateway.
+///
+/// A running chain only gets a warning, because the other owners need its operator's signatures.
+fn check_open_access(
+    portable: &CretoClusterSpec,
+    status: Option<&CretoClusterStatus>,
+) -> Result<(), SpecError> {
+    let is_running = status.is_some_and(|status| status.bootstrapped);
+    if portable.owners().is_some() && portable.api.is_none() && !is_running {
+        return Err(SpecError::OpenAccess);
+    }
+    Ok(())
 }
 
 /// Checks `spec.members` of the cluster `name`, apart from its external machines.
@@ -386,12 +407,25 @@ mod tests {
         assert_eq!(with(control), Some(SpecError::AdminSecret(control.into())));
     }
 
+    fn owner_spec(members: &serde_json::Value) -> serde_json::Value {
+        json!({ "replicas": 1, "members": members, "api": { "disabled": true } })
+    }
+
+    #[test]
+    fn new_chain_of_several_owners_must_accept_that_it_is_open() {
+        let mut cluster = resource(json!({ "replicas": 1, "members": { "chain": "trade" } }));
+        assert_eq!(Cluster::new(&cluster), Err(SpecError::OpenAccess));
+
+        cluster.status = Some(CretoClusterStatus { bootstrapped: true, ..Default::default() });
+        assert!(Cluster::new(&cluster).is_ok());
+    }
+
     #[test]
     fn a_chain_of_several_owners_has_no_gateway_and_is_not_restored() {
         let recovery = json!({ "recovery": { "backup": "monday" } });
         let keys = json!({ "admin": { "secretName": "ours", "replaces": "old" } });
         for (field, value) in [("api", json!({})), ("bootstrap", recovery), ("keys", keys)] {
-            let mut spec = json!({ "replicas": 1, "members": { "chain": "trade" } });
+            let mut spec = owner_spec(&json!({ "chain": "trade" }));
             assert!(Cluster::new(&resource(spec.clone())).is_ok());
             spec[field] = value;
             assert_eq!(Cluster::new(&resource(spec)), Err(SpecError::Members));
@@ -414,7 +448,7 @@ mod tests {
     fn no_owner_expels_itself() {
         let with = |owner: &str| {
             let members = json!({ "chain": "trade", "expels": owner });
-            Cluster::new(&resource(json!({ "replicas": 1, "members": members }))).err()
+            Cluster::new(&resource(owner_spec(&members))).err()
         };
         assert_eq!((with("dave"), with("prod")), (None, Some(SpecError::Expels)));
     }
@@ -423,7 +457,7 @@ mod tests {
     fn an_address_with_which_no_node_starts_is_refused() {
         let with = |address: &str, peer: &str| {
             let members = json!({ "chain": "trade", "address": address, "peers": [peer] });
-            Cluster::new(&resource(json!({ "replicas": 1, "members": members }))).err()
+            Cluster::new(&resource(owner_spec(&members))).err()
         };
         let own = "203.0.113.7:9001";
         let peer = "/dns/creto.bob.example/udp/9001/quic";

@@ -135,7 +135,9 @@ fn chain_of_several_owners_reports_that_it_is_open_until_the_spec_accepts_that()
         [(json!(null), "OpenAccess"), (json!({ "disabled": true }), "AsExpected")]
     {
         let spec = json!({ "replicas": 4, "members": { "chain": "trade" }, "api": api });
-        let cluster = Cluster::new(&crate::testing::resource(spec)).unwrap();
+        let mut resource = crate::testing::resource(spec);
+        resource.status.get_or_insert_default().bootstrapped = true;
+        let cluster = Cluster::new(&resource).unwrap();
 
         let status =
             derive(&cluster, &world.plan().assessment, &ApplyResult::default(), world.now());
