@@ -10,7 +10,7 @@
 //!
 //! `meaning` says when the condition is True, unless it names another status. `NAME` in a command
 //! stands for the cluster. `advice` is printed after the command, so advice without a subject, such
-//! as "saves the evidence", says what that command does.
+//! as "saves the logs", says what that command does.
 //!
 //! The severities, from the most serious one down, are:
 //!
@@ -165,7 +165,7 @@ pub const RULES: &[Rule] = &[
         deadline_minutes: 0,
         exceptions: &[],
         command: Some("kubectl creto report NAME"),
-        advice: "saves the evidence; then replace the validator",
+        advice: "saves the logs; then replace the validator",
     },
     Rule {
         kind: kind::CERTIFICATE,

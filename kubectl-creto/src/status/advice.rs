@@ -443,7 +443,7 @@ fn about_chain_state(snapshot: &Snapshot, report: &StatusReport, member: &Member
         return Some(Step::new(
             format!("kubectl creto report {name}{flags}"),
             format!(
-                "saves the evidence before anything is changed; then see \"Byzantine validator\" \
+                "saves the logs before anything is changed; then see \"Byzantine validator\" \
                  in docs/how-to/troubleshooting.md for {pod}"
             ),
         ));
