@@ -29,7 +29,7 @@ impl SegmentMetrics {
             backlog: gauge(
                 r,
                 "cretoai_seal_backlog_records",
-                "Certified records that are not sealed yet; 0 under protocol 1",
+                "Certified records that are not sealed yet",
             )?,
             errors: counter(
                 r,
