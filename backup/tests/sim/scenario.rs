@@ -180,8 +180,6 @@ impl Simulation {
         world.max_age = (has_archiver && rng.percent(35)).then_some(4 * DAY);
         world.max_age = asked_age.or(world.max_age);
         world.is_encrypted = rng.percent(60) && !focus.contains(&Fault::EncryptingMove);
-        // A cutoff that was stored without a key does not count under one.
-        world.max_age.take_if(|_| focus.contains(&Fault::EncryptingMove));
         let keys = if world.is_encrypted { vec![0] } else { Vec::new() };
         let faults: Vec<Fault> = Fault::ALL
             .iter()
