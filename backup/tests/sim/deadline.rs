@@ -102,8 +102,8 @@ impl Simulation {
         self.stops();
     }
 
-    async fn live_a_day(&mut self) {
-        let before_ms = self.shared.lock().oldest_stored_ms();
+    /// Lets a day pass, with new records, the archiver's work and the scheduled backup.
+    pub async fn archive_for_a_day(&mut self) {
         self.skip(DAY).await;
         self.supervise();
         self.write();
@@ -114,6 +114,11 @@ impl Simulation {
         }
         self.scheduler.run_for(ROUND).await;
         self.reconcile();
+    }
+
+    async fn live_a_day(&mut self) {
+        let before_ms = self.shared.lock().oldest_stored_ms();
+        self.archive_for_a_day().await;
         // A scheduled backup may have deleted a record since the archiver has looked.
         let Some(reported) = self.archivers[0].archiver.oldest_record() else { return };
         let truth = before_ms..=self.shared.lock().oldest_stored_ms();
@@ -134,7 +139,7 @@ impl Simulation {
         }
     }
 
-    fn problems(&self) -> Vec<&'static str> {
+    pub fn problems(&self) -> Vec<&'static str> {
         self.archivers[0].archiver.status_and_problems().1
     }
 
@@ -164,7 +169,7 @@ impl Simulation {
         }
     }
 
-    fn restart_with(&mut self, settings: AgeSettings) {
+    pub fn restart_with(&mut self, settings: AgeSettings) {
         self.stop_services();
         self.age_settings = Some(settings);
     }

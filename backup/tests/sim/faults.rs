@@ -119,6 +119,9 @@ pub enum Fault {
     EmptyTrash,
     /// No fault: a quiet ledger lives far beyond its age, and the latest day is judged.
     Deadline,
+    /// The age is lowered with a move, whose source then stays unreachable for longer than that
+    /// age. Such a run has no other fault.
+    StuckMove,
 }
 
 impl Fault {
@@ -201,6 +204,7 @@ impl Fault {
             EmptyTrash,
             Deadline,
             EncryptingMove,
+            StuckMove,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -283,6 +287,15 @@ impl World {
         deleted.retain(|path, _| is_known(path));
         self.nodes.iter_mut().for_each(|node| *node = Node::new(node.first));
         self.operator = None;
+    }
+
+    /// Makes `bucket` the destination, and the present one the earlier one. Returns its index.
+    pub fn move_to(&mut self, mut bucket: Bucket) -> usize {
+        bucket.archived_end = self.buckets[self.destination].archived_end;
+        let new = self.buckets.len();
+        self.buckets.push(bucket);
+        (self.earlier, self.destination, self.operator) = (Some(self.destination), new, None);
+        new
     }
 
     /// Replaces all nodes by ones that were restored with `records`.
@@ -407,6 +420,7 @@ impl Simulation {
             | Fault::Brief
             | Fault::EmptyTrash
             | Fault::Deadline
+            | Fault::StuckMove
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification
@@ -616,11 +630,7 @@ impl Simulation {
                         .insert(path.clone(), Object { was_read: false, ..object.clone() });
                 }
             }
-            bucket.archived_end = old.archived_end;
-            let new = world.buckets.len();
-            world.buckets.push(bucket);
-            (world.earlier, world.destination, world.operator) =
-                (Some(world.destination), new, None);
+            let new = world.move_to(bucket);
             world.log(format_args!(
                 "  bucket {new} is the destination; a tool has copied {copied_percent}%"
             ));

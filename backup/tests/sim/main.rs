@@ -29,6 +29,7 @@ mod sabotage;
 mod scenario;
 mod scheduler;
 mod store;
+mod unconfirmed_age;
 mod violation;
 mod world;
 
@@ -104,6 +105,14 @@ fn move_from_an_unencrypted_destination_loses_nothing_and_encrypts_all_explored(
     for seed in seeds(1, 4) {
         let focus = [Fault::EncryptingMove, Fault::Disaster, Fault::Disrupt, Fault::Hold];
         run_until(seed, &focus, Until::End).assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn age_that_is_lowered_during_a_stuck_move_gives_up_no_record_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::StuckMove], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
     }
 }
 

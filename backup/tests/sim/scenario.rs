@@ -125,6 +125,8 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
         let mut simulation = Simulation::new(seed, focus, until);
         if focus.contains(&Fault::Deadline) {
             simulation.outlive_the_age(seed).await;
+        } else if focus.contains(&Fault::StuckMove) {
+            simulation.lower_age_during_a_move().await;
         } else {
             simulation.play().await;
         }
@@ -151,6 +153,7 @@ impl Simulation {
             (Fault::Expiry, 60 * DAY),
             (Fault::AgeChange, 4 * DAY),
             (Fault::Deadline, deadline::AGE),
+            (Fault::StuckMove, 45 * DAY),
         ];
         let asked_age = ages.into_iter().find(|(fault, _)| focus.contains(fault)).map(|it| it.1);
         let has_archiver = has_archiver || is_archiver_only || asked_age.is_some();

@@ -58,6 +58,9 @@ impl Store {
             if bucket != self.bucket {
                 world.programs[self.process.id].mount_point = Some(bucket);
             }
+            if world.armed.unreachable == Some(bucket) {
+                return Err(failure("the connection was refused"));
+            }
             effect(world, bucket)
         });
         response.await.unwrap_or_else(|| Err(failure("the connection was reset")))

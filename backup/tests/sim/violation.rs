@@ -139,6 +139,8 @@ pub enum Cause {
     FalseAlarm,
     /// The record that ended an epoch has expired, and its header with it.
     UndatedEpoch,
+    /// A cutoff gives up records that the administrator has not given up.
+    UnaskedCutoff,
 }
 
 pub type Kind = (Invariant, Actor, Cause);

@@ -187,6 +187,8 @@ pub struct Armed {
     /// The directory whose next listing is incomplete, and a number that selects what it lacks.
     pub partial_listing: Option<(&'static str, usize)>,
     pub refuses_deletes: bool,
+    /// The bucket to which every request fails.
+    pub unreachable: Option<usize>,
 }
 
 /// A handle to the world. It is also the clock of the programs.

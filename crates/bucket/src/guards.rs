@@ -212,6 +212,8 @@ pub enum Guard {
     CutoffCountsBeforeLoss,
     /// Prune does not take a backup from a clock that was ahead for the newest one.
     PruneReordersPostdated,
+    /// An unconfirmed age is not in force while older records may yet arrive.
+    AgeWaitsForHistory,
 }
 
 thread_local! {

@@ -87,10 +87,11 @@ impl AgeLog {
             Some(_) => self.oldest_ms(inventory).await?,
             None => None,
         };
+        let may_lack_older = awaits_history || starts_with_open_hole(inventory);
         let observation = Observation {
             log: &log,
             oldest_ms: oldest_ms.filter(|_| crate::guard!(AgeNeedsConfirmation)),
-            may_lack_older: awaits_history || starts_with_open_hole(inventory),
+            may_lack_older: crate::guard!(AgeWaitsForHistory, may_lack_older),
             has_cutoff: cutoff.is_some(),
             now_ms: repository.now().as_millisecond().max(0).unsigned_abs(),
         };
