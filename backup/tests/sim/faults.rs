@@ -122,6 +122,9 @@ pub enum Fault {
     /// The age is lowered with a move, whose source then stays unreachable for longer than that
     /// age. Such a run has no other fault.
     StuckMove,
+    /// The age is removed under release 0.9, and set again weeks later with the upgrade. Such a run
+    /// has no other fault.
+    LateUpgrade,
 }
 
 impl Fault {
@@ -205,6 +208,7 @@ impl Fault {
             Deadline,
             EncryptingMove,
             StuckMove,
+            LateUpgrade,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -421,6 +425,7 @@ impl Simulation {
             | Fault::EmptyTrash
             | Fault::Deadline
             | Fault::StuckMove
+            | Fault::LateUpgrade
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification

@@ -117,6 +117,14 @@ fn age_that_is_lowered_during_a_stuck_move_gives_up_no_record_explored() {
 }
 
 #[test]
+fn age_that_was_removed_before_the_upgrade_needs_a_confirmation_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::LateUpgrade], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
 fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
     run(1_020_164).assert_no_violation("seed 1020164");
 }

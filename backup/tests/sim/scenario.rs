@@ -127,6 +127,8 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
             simulation.outlive_the_age(seed).await;
         } else if focus.contains(&Fault::StuckMove) {
             simulation.lower_age_during_a_move().await;
+        } else if focus.contains(&Fault::LateUpgrade) {
+            simulation.set_age_again_with_the_upgrade().await;
         } else {
             simulation.play().await;
         }
@@ -154,6 +156,7 @@ impl Simulation {
             (Fault::AgeChange, 4 * DAY),
             (Fault::Deadline, deadline::AGE),
             (Fault::StuckMove, 45 * DAY),
+            (Fault::LateUpgrade, deadline::AGE),
         ];
         let asked_age = ages.into_iter().find(|(fault, _)| focus.contains(fault)).map(|it| it.1);
         let has_archiver = has_archiver || is_archiver_only || asked_age.is_some();

@@ -4,6 +4,7 @@
 
 use crate::{
     bucket::Bucket,
+    contents::split,
     deadline::AGE,
     programs::CLUSTER,
     scenario::{INVENTORY, Simulation},
@@ -15,6 +16,8 @@ use cretoai_backup::archiver::AgeSettings;
 
 /// The days within which a new archive stores its first cutoff, if [`AGE`] is in force.
 const FIRST_CUTOFF_DAYS: u32 = 12;
+/// The days without an age. A cutoff shows the age in force only for a week.
+const DAYS_WITHOUT_AGE: u32 = 14;
 
 impl Simulation {
     /// The new destination has only young records and no log of ages. A cutoff there would also
@@ -47,6 +50,29 @@ impl Simulation {
             let kind = (Invariant::Heals, Actor::Copy, Cause::KeepsFailing);
             world.violate(kind, "the history has not arrived");
         }
+    }
+
+    /// The old cutoff still names the age, which would give up all records that were kept since.
+    pub async fn set_age_again_with_the_upgrade(&mut self) {
+        self.archive_for_days(FIRST_CUTOFF_DAYS).await;
+
+        // The checker keeps the age, because pruning goes on removing what the old cutoff covers.
+        self.restart_with(AgeSettings::default());
+        let expired = self.read_cutoff().await;
+        self.archive_for_days(DAYS_WITHOUT_AGE).await;
+
+        self.restart_with_unconfirmed_age();
+        self.shared.with(|world| {
+            world.log("the bucket is of release 0.9, which keeps no log of ages");
+            let destination = world.destination;
+            world.buckets[destination].objects.retain(|path, _| {
+                let (_, directory, name) = split(path);
+                directory != "inventory" || !name.trim_start_matches("copy-").starts_with("age-")
+            });
+        });
+        // The first expiry ends the stored wait, and so counts from before the age was removed.
+        self.archive_for_days(5).await;
+        self.judge_unconfirmed_age(expired).await;
     }
 
     /// Judges that the destination's cutoff gives up no record after `expired`.

@@ -214,6 +214,8 @@ pub enum Guard {
     PruneReordersPostdated,
     /// An unconfirmed age is not in force while older records may yet arrive.
     AgeWaitsForHistory,
+    /// An archive without a log of ages takes no age from an old cutoff.
+    AgeNeedsRecentCutoff,
 }
 
 thread_local! {

@@ -74,7 +74,10 @@ impl AgeLog {
         let mut new_entries = Vec::new();
         if log.is_empty() {
             let now = repository.now();
-            let current = cutoff.filter(|cutoff| running_days.is_some() || is_recent(cutoff, now));
+            let current = cutoff.filter(|cutoff| {
+                let is_outdated = running_days.is_none() && !is_recent(cutoff, now);
+                !crate::guard!(AgeNeedsRecentCutoff, is_outdated)
+            });
             let cutoff_days = current.map(|cutoff| cutoff.max_age_seconds / DAY_SECONDS);
             let days = cutoff_days.max(running_days);
             if days.is_some() {
