@@ -125,6 +125,9 @@ pub enum Fault {
     /// The age is removed under release 0.9, and set again weeks later with the upgrade. Such a run
     /// has no other fault.
     LateUpgrade,
+    /// An unencrypted archive with a forged cutoff is copied to a destination that has a key and a
+    /// backup. Such a run has no other fault.
+    ForgedCutoff,
 }
 
 impl Fault {
@@ -209,6 +212,7 @@ impl Fault {
             EncryptingMove,
             StuckMove,
             LateUpgrade,
+            ForgedCutoff,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -426,6 +430,7 @@ impl Simulation {
             | Fault::Deadline
             | Fault::StuckMove
             | Fault::LateUpgrade
+            | Fault::ForgedCutoff
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification

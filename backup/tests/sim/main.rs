@@ -14,6 +14,7 @@ mod ending;
 mod erasure;
 mod expiry;
 mod faults;
+mod forgery;
 mod idle_restore;
 mod ledger;
 mod lost_quorum;
@@ -120,6 +121,14 @@ fn age_that_is_lowered_during_a_stuck_move_gives_up_no_record_explored() {
 fn age_that_was_removed_before_the_upgrade_needs_a_confirmation_explored() {
     for seed in seeds(1, 4) {
         let run = run_until(seed, &[Fault::LateUpgrade], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
+fn forged_cutoff_gives_up_no_record_of_an_encrypted_destination_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::ForgedCutoff], Until::End);
         run.assert_no_violation(&format!("seed {seed}"));
     }
 }

@@ -6,9 +6,10 @@ use crate::{
     faults::Fault::{
         self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
         EarlyIncrement, EmptyTrash, EncryptingMove, Expiry, FailedRound, FailedVerification,
-        FinalCopy, Hold, IdleRestore, LastIncrement, LateStart, LateUpgrade, Leak, LongPause,
-        LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races, Relapse,
-        RepairCommand, Saboteur, StuckMove, Truncation, Unmount, WatchedLoss, WithOperator,
+        FinalCopy, ForgedCutoff, Hold, IdleRestore, LastIncrement, LateStart, LateUpgrade, Leak,
+        LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races,
+        Relapse, RepairCommand, Saboteur, StuckMove, Truncation, Unmount, WatchedLoss,
+        WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -113,6 +114,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::PruneReordersPostdated, &[], 127_000_084),
     (Guard::AgeWaitsForHistory, &[StuckMove], 0),
     (Guard::AgeNeedsRecentCutoff, &[LateUpgrade], 0),
+    (Guard::CopyClipsCutoff, &[ForgedCutoff], 0),
 ];
 
 /// The guards whose conditions need several faults in a row, so that CI's few seeds may miss them.
@@ -123,8 +125,16 @@ pub const RARE: &[Guard] = &[Guard::CutoffCountsBeforeLoss, Guard::PruneReorders
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
     let count = |guard| seeds.iter().filter(|decisions| decisions.contains_key(guard)).count();
     // Only a run that asks for one of these has it.
-    let special =
-        [Saboteur, EmptyTrash, Deadline, IdleRestore, EncryptingMove, StuckMove, LateUpgrade];
+    let special = [
+        Saboteur,
+        EmptyTrash,
+        Deadline,
+        IdleRestore,
+        EncryptingMove,
+        StuckMove,
+        LateUpgrade,
+        ForgedCutoff,
+    ];
     let ordinary =
         MUTANTS.iter().filter(|(_, focus, _)| !special.iter().any(|fault| focus.contains(fault)));
     let mut reach = Vec::from_iter(ordinary.map(|(guard, ..)| (count(guard), *guard)));

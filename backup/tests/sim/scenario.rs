@@ -129,6 +129,8 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
             simulation.lower_age_during_a_move().await;
         } else if focus.contains(&Fault::LateUpgrade) {
             simulation.set_age_again_with_the_upgrade().await;
+        } else if focus.contains(&Fault::ForgedCutoff) {
+            simulation.copy_a_forged_cutoff().await;
         } else {
             simulation.play().await;
         }

@@ -216,6 +216,8 @@ pub enum Guard {
     AgeWaitsForHistory,
     /// An archive without a log of ages takes no age from an old cutoff.
     AgeNeedsRecentCutoff,
+    /// A copy ends an unencrypted cutoff before the backups that the destination has.
+    CopyClipsCutoff,
 }
 
 thread_local! {

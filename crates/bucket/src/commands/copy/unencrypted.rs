@@ -75,9 +75,10 @@ async fn clip_to_backups(
     let backups = target.backups().list_with(Paging::Lazy).await?;
     let starts =
         backups.into_iter().filter_map(|backup| Some((backup.manifest.ok()?.first, backup.id)));
-    let Some((_, id)) = starts.min().filter(|(first, _)| *first <= cutoff.sequence) else {
-        return Ok(Some(cutoff));
-    };
+    let oldest = starts.min();
+    let covered =
+        oldest.filter(|(first, _)| crate::guard!(CopyClipsCutoff, *first <= cutoff.sequence));
+    let Some((_, id)) = covered else { return Ok(Some(cutoff)) };
 
     let manifest = target.backups().view_with(&id, Paging::Lazy).await?;
     Ok(manifest.start.map(|start| Cutoff {
