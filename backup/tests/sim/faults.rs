@@ -128,6 +128,9 @@ pub enum Fault {
     /// An unencrypted archive with a forged cutoff is copied to a destination that has a key and a
     /// backup. Such a run has no other fault.
     ForgedCutoff,
+    /// An encrypted archive is copied, to which somebody has added an unencrypted backup and a
+    /// cutoff. Such a run has no other fault.
+    ForgedBackup,
 }
 
 impl Fault {
@@ -213,6 +216,7 @@ impl Fault {
             StuckMove,
             LateUpgrade,
             ForgedCutoff,
+            ForgedBackup,
         ]);
         all.find(|fault| format!("{fault:?}") == name).expect("no such fault")
     }
@@ -431,6 +435,7 @@ impl Simulation {
             | Fault::StuckMove
             | Fault::LateUpgrade
             | Fault::ForgedCutoff
+            | Fault::ForgedBackup
             | Fault::ArchiverOnly
             | Fault::WithOperator
             | Fault::FailedVerification

@@ -4,12 +4,21 @@
 
 use crate::{
     bucket::Bucket,
-    programs::{CLUSTER, Launch},
+    contents::split,
+    node::Client,
+    programs::{CLUSTER, Launch, repository},
     scenario::Simulation,
+    scheduler::Process,
     violation::{Actor, Cause, Invariant},
     world::DAY,
 };
+use cretoai_backup::jobs::{self, Verification};
+use cretoai_bucket::commands::create::Subject;
 use cretoai_control::archiver::Cutoff;
+
+/// The directories that hold the parts of a verified backup.
+const BACKUP_DIRECTORIES: [&str; 6] =
+    ["objects", "replicas", "pages", "backups", "catalog", "verified"];
 
 impl Simulation {
     /// The source is unencrypted, so only the destination's own backup contradicts its cutoff.
@@ -20,6 +29,18 @@ impl Simulation {
         self.set_encryption(true);
         self.shared.lock().move_to(Bucket::default());
         self.back_up_new_records().await;
+        self.copy_and_judge_cutoff().await;
+    }
+
+    /// The source's longest backup is unencrypted, and the destination is empty. Only the source's
+    /// other backups show that its programs would ignore the cutoff.
+    pub async fn copy_a_forged_backup(&mut self) {
+        self.set_encryption(true);
+        self.back_up_and_forge_cutoff().await;
+        self.write();
+        self.forge_backup().await;
+
+        self.shared.lock().move_to(Bucket::default());
         self.copy_and_judge_cutoff().await;
     }
 
@@ -57,10 +78,42 @@ impl Simulation {
 
         let command = (Actor::Saboteur, "forge a cutoff");
         let keyless = Launch { keys: Vec::new(), trigger: None };
-        let job = self.job(command, &keyless, async move |_, repository| {
-            Ok(repository.cutoffs().store(&cutoff, Vec::new()).await?)
+        let job = self.job(command, &keyless, async move |_, source| {
+            Ok(source.cutoffs().store(&cutoff, Vec::new()).await?)
         });
         self.finish(job).await.unwrap();
+    }
+
+    /// Adds an unencrypted backup to the destination. No program continues an encrypted archive
+    /// without a key, so the forger makes it in a bucket of its own.
+    async fn forge_backup(&mut self) {
+        let own = self.shared.with(|world| {
+            world.buckets.push(Bucket::default());
+            world.buckets.len() - 1
+        });
+        let command = (Actor::Saboteur, "forge a backup");
+        let job = self.job(command, &self.normal(), async move |process, _| {
+            let keyless = repository(process, own, &[]);
+            let subject = Subject {
+                chain_id: process.shared.with(|world| world.ledger.chain_id),
+                cluster: CLUSTER.into(),
+                node: "0".into(),
+                opened_at: keyless.now(),
+            };
+            let node = Client::open(process, 0);
+            let created = jobs::create(&node, &keyless, subject, false).await?;
+            let options = Verification::default();
+            jobs::verify(&keyless, &created.id, options, || Ok(None::<Process>)).await.map(drop)
+        });
+        self.finish(job).await.unwrap();
+
+        self.shared.with(|world| {
+            let mut forged = std::mem::take(&mut world.buckets[own].objects);
+            forged.retain(|path, _| BACKUP_DIRECTORIES.contains(&split(path).1));
+            let destination = world.destination;
+            world.buckets[destination].objects.append(&mut forged);
+            world.log(format_args!("the forged backup is added to bucket {destination}"));
+        });
     }
 
     async fn copy_and_judge_cutoff(&mut self) {

@@ -134,6 +134,14 @@ fn forged_cutoff_gives_up_no_record_of_an_encrypted_destination_explored() {
 }
 
 #[test]
+fn forged_backup_lends_no_trust_to_a_forged_cutoff_explored() {
+    for seed in seeds(1, 4) {
+        let run = run_until(seed, &[Fault::ForgedBackup], Until::End);
+        run.assert_no_violation(&format!("seed {seed}"));
+    }
+}
+
+#[test]
 fn merge_is_not_verified_if_the_scrub_marks_an_object_meanwhile() {
     run(1_020_164).assert_no_violation("seed 1020164");
 }

@@ -6,10 +6,10 @@ use crate::{
     faults::Fault::{
         self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
         EarlyIncrement, EmptyTrash, EncryptingMove, Expiry, FailedRound, FailedVerification,
-        FinalCopy, ForgedCutoff, Hold, IdleRestore, LastIncrement, LateStart, LateUpgrade, Leak,
-        LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage, PutBack, Races,
-        Relapse, RepairCommand, Saboteur, StuckMove, Truncation, Unmount, WatchedLoss,
-        WithOperator,
+        FinalCopy, ForgedBackup, ForgedCutoff, Hold, IdleRestore, LastIncrement, LateStart,
+        LateUpgrade, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage,
+        PutBack, Races, Relapse, RepairCommand, Saboteur, StuckMove, Truncation, Unmount,
+        WatchedLoss, WithOperator,
     },
     scenario::{Until, run_until},
 };
@@ -115,6 +115,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::AgeWaitsForHistory, &[StuckMove], 0),
     (Guard::AgeNeedsRecentCutoff, &[LateUpgrade], 0),
     (Guard::CopyClipsCutoff, &[ForgedCutoff], 0),
+    (Guard::CopyDistrustsMixedSource, &[ForgedBackup], 0),
 ];
 
 /// The guards whose conditions need several faults in a row, so that CI's few seeds may miss them.
@@ -134,6 +135,7 @@ pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {
         StuckMove,
         LateUpgrade,
         ForgedCutoff,
+        ForgedBackup,
     ];
     let ordinary =
         MUTANTS.iter().filter(|(_, focus, _)| !special.iter().any(|fault| focus.contains(fault)));

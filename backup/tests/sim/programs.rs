@@ -78,7 +78,7 @@ pub fn backup_key(number: u8) -> BackupKey {
     BackupKey::read(&Hash([number; 32]).to_string()).unwrap()
 }
 
-fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
+pub fn repository(process: &Process, bucket: usize, keys: &[u8]) -> Repository {
     let keys = keys.iter().rev().copied().map(backup_key);
     let (mut keys, chain_id) = (keys, process.shared.lock().ledger.chain_id);
     let store = Arc::new(Store { process: process.clone(), bucket });

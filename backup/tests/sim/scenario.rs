@@ -131,6 +131,8 @@ pub fn run_until(seed: u64, focus: &[Fault], until: Until) -> Run {
             simulation.set_age_again_with_the_upgrade().await;
         } else if focus.contains(&Fault::ForgedCutoff) {
             simulation.copy_a_forged_cutoff().await;
+        } else if focus.contains(&Fault::ForgedBackup) {
+            simulation.copy_a_forged_backup().await;
         } else {
             simulation.play().await;
         }

@@ -218,6 +218,8 @@ pub enum Guard {
     AgeNeedsRecentCutoff,
     /// A copy ends an unencrypted cutoff before the backups that the destination has.
     CopyClipsCutoff,
+    /// A copy ignores unencrypted documents if its source has any encrypted backup.
+    CopyDistrustsMixedSource,
 }
 
 thread_local! {

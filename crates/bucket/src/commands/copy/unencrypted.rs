@@ -22,7 +22,7 @@ pub(super) async fn open_source(from: &Repository) -> Result<(Repository, Invent
     let inventory = Inventory::open_source(&view).await?;
     if view.dir().trusts_unencrypted_documents()
         || inventory.head.lineage.key.is_some()
-        || has_encrypted_backup(&view).await?
+        || crate::guard!(CopyDistrustsMixedSource, has_encrypted_backup(&view).await?)
     {
         return Ok((view, inventory));
     }
