@@ -416,7 +416,7 @@ mod tests {
         let mut cluster = resource(json!({ "replicas": 1, "members": { "chain": "trade" } }));
         assert_eq!(Cluster::new(&cluster), Err(SpecError::OpenAccess));
 
-        cluster.status = Some(CretoClusterStatus { bootstrapped: true, ..Default::default() });
+        cluster.status.get_or_insert_default().bootstrapped = true;
         assert!(Cluster::new(&cluster).is_ok());
     }
 
