@@ -2033,9 +2033,9 @@ spec:
                     type: integer
                   maxDecisionsPerSecond:
                     description: |-
-                      The decision budget: most decisions per second, from protocol version 2 on. The default is
-                      200. A lower value saves traffic and disk space, and adds latency for every client; lingerMs
-                      in spec.api.intake.topics does so for one topic.
+                      The decision budget: most decisions per second. The default is 200. A lower value saves
+                      traffic and disk space, and adds latency for every client; lingerMs in
+                      spec.api.intake.topics does so for one topic.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -2752,7 +2752,7 @@ spec:
               replicas:
                 description: |-
                   Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
-                  ones, rounded down: 3 tolerate none, 4 tolerate one. Under protocol 4, 6 also tolerate two
+                  ones, rounded down: 3 tolerate none, 4 tolerate one. In a new chain, 6 also tolerate two
                   absent ones, and 9 three. Validators are added and removed one at a time.
                 format: int32
                 maximum: 2147483647.0
@@ -3116,7 +3116,9 @@ spec:
                 - place
                 type: object
               bootstrapVersion:
-                description: Version of the nodes that bootstrapped the chain, from 0.3 on.
+                description: >-
+                  Version of the nodes that bootstrapped the chain, if its genesis ConfigMap
+                  records it.
                 nullable: true
                 type: string
               bootstrapped:

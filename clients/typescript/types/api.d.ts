@@ -892,7 +892,7 @@ export interface components {
             untimed: number;
             /** @description Why the numbers may be lower than the caller expects. */
             warning?: string | null;
-            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            /** @description The causes that `warning` names, for programs. */
             warningCodes?: string[];
         };
         /**
@@ -928,7 +928,7 @@ export interface components {
             unevaluated?: number;
             /** @description Why the page may lack entries that the caller expects. */
             warning?: string | null;
-            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            /** @description The causes that `warning` names, for programs. */
             warningCodes?: string[];
         };
         /** @description An entry, or a raw payload with a topic. A raw payload has no `sender`. */
@@ -1742,7 +1742,7 @@ export interface components {
             truncated: boolean;
             /** @description Why the list may lack entries that the caller expects. */
             warning?: string | null;
-            /** @description The causes that `warning` names, for programs. Servers before 0.6 send none. */
+            /** @description The causes that `warning` names, for programs. */
             warningCodes?: string[];
         };
         /** @description The usage of a node's volume, and its forecast. */
@@ -1842,10 +1842,7 @@ export interface components {
             height: number;
             /** @description Its id, 64 hexadecimal digits. */
             id: string;
-            /**
-             * @description The newest vertices of other lanes that the author held. Absent if the vertex was read from
-             *     servers of 0.6 or earlier.
-             */
+            /** @description The newest vertices of other lanes that the author held. */
             links?: components["schemas"]["VertexLink"][] | null;
             parent?: components["schemas"]["VertexLink"] | null;
             /** @description Its payloads, in order, with their positions in the decision. */

@@ -467,7 +467,7 @@ spec:
                     description: Duration of the upload, such as "42s".
                     type: string
                   newData:
-                    description: Part of it that was new, such as "16.0 MiB".
+                    description: Part of it that was new, such as "16 MiB".
                     type: string
                   size:
                     description: Size in the bucket, such as "1.2 GiB".

@@ -1232,8 +1232,7 @@ class VertexView(TypedDict):
     """
     links: NotRequired[list[VertexLink] | None]
     """
-    The newest vertices of other lanes that the author held. Absent if the vertex was read from
-    servers of 0.6 or earlier.
+    The newest vertices of other lanes that the author held.
     """
     parent: NotRequired[VertexLink | None]
     payloads: list[OrderedPayload]
