@@ -2,8 +2,8 @@
 
 use crate::{LARGEST_FILE, read, settings::Settings};
 use anyhow::{Context, Result, bail, ensure};
+use cretoai_args::encoding::decode_text;
 use cretoai_client::{Client, Credentials, Identity, Options, Proxies};
-use cretoai_types::decode_text;
 use std::{
     ffi::{OsStr, OsString},
     path::{Path, PathBuf},

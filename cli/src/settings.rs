@@ -4,7 +4,7 @@
 //! own server alone.
 
 use anyhow::{Context, Result, ensure};
-use cretoai_types::decode_text;
+use cretoai_args::encoding::decode_text;
 use serde::Deserialize;
 use std::{fs, io::ErrorKind, path::Path};
 

@@ -3,7 +3,7 @@
 
 use crate::{auth::tokens::Tokens, kept::Kept};
 use anyhow::{Context, Result, ensure};
-use cretoai_types::decode_text_lossy;
+use cretoai_args::encoding::decode_text_lossy;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,

@@ -1,6 +1,6 @@
 //! Text files that people type or save, in the encodings that editors and shells write.
 
-use cretoai_types::decode_text;
+use cretoai_args::encoding::decode_text;
 use std::{borrow::Cow, io};
 
 /// As [`decode_text`], with the error type of reading the file.

@@ -11,13 +11,16 @@ use crate::{
     verify::failure::Refusal,
 };
 use anyhow::{Context, Result, anyhow, ensure};
-use cretoai_args::text::{printable, shell_word};
+use cretoai_args::{
+    encoding::decode_text_lossy,
+    text::{printable, shell_word},
+};
 use cretoai_control::{
     clock::unix_ms,
     files::{create_private_directory, open_private},
 };
 use cretoai_entry::sha256;
-use cretoai_types::{Genesis, Topic, decode_text_lossy, quoted};
+use cretoai_types::{Genesis, Topic, quoted};
 use cretoai_verify::{
     Error, Fault,
     anchor::{Anchors, Policy, VerifierKey},

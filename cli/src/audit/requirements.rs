@@ -6,7 +6,8 @@
 
 use crate::{LARGEST_FILE, files, read};
 use anyhow::{Context, Result, ensure};
-use cretoai_types::{Topic, decode_text_lossy, quoted};
+use cretoai_args::encoding::decode_text_lossy;
+use cretoai_types::{Topic, quoted};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeSet, path::Path};

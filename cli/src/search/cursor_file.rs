@@ -5,10 +5,9 @@
 
 use crate::files;
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_args::text::printable;
+use cretoai_args::{encoding::decode_text, text::printable};
 use cretoai_client::Query;
 use cretoai_control::files::create_private;
-use cretoai_types::decode_text;
 use std::{
     collections::BTreeMap,
     fs::{self, File, TryLockError},

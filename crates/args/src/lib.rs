@@ -2,6 +2,7 @@
 
 pub mod bucket_url;
 pub mod duration;
+pub mod encoding;
 mod help;
 pub mod programs;
 pub mod switch;

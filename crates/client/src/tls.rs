@@ -1,7 +1,7 @@
 //! TLS settings: the trusted CAs, and the client's certificate.
 
 use crate::Error;
-use cretoai_types::decode_text_lossy;
+use encoding_rs::UTF_8;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -36,15 +36,16 @@ impl Identity {
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
         let chain = certificates(chain)
             .map_err(|reason| Error::Key(format!("the client certificate: {reason}")))?;
-        let key = PrivateKeyDer::from_pem_slice(decode_text_lossy(key).as_bytes())
+        let (key, ..) = UTF_8.decode(key);
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| Error::Key("found no unencrypted PEM private key".to_owned()))?;
         Ok(Self { chain, key })
     }
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    // Text around the PEM sections may be in any encoding.
-    let text = decode_text_lossy(pem);
+    // A byte order mark selects UTF-16. Text around the PEM sections may be in any encoding.
+    let (text, ..) = UTF_8.decode(pem);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(found) if found.is_empty() => {

@@ -1,8 +1,9 @@
 //! The file that `plan` writes and the admins sign. It holds positions, and no searched text.
 
 use anyhow::{Context, Result, ensure};
+use cretoai_args::encoding::decode_text;
 use cretoai_erasure::{MAX_SPANS, Order, Positions, Reason, RecordedOrder, Target, Verb};
-use cretoai_types::{Hash, decode_text};
+use cretoai_types::Hash;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -166,6 +167,6 @@ mod tests {
         fs::write(&path, latin1).unwrap();
 
         let error = PlanFile::read(&path).unwrap_err();
-        assert!(error.is::<cretoai_types::TextError>(), "{error:#}");
+        assert!(error.is::<cretoai_args::encoding::TextError>(), "{error:#}");
     }
 }

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
+use cretoai_args::encoding::decode_text;
 use cretoai_client::{
     Answer, Credentials, Error, Options, Proxies, Server,
     api::{NodeStatus, PayloadStatus},
@@ -10,7 +11,7 @@ use cretoai_client::{
 use cretoai_control::clock::unix_ms;
 use cretoai_entry::{Content, EntryPage, EntryView, Lacking, Stored, read};
 use cretoai_erasure::Position;
-use cretoai_types::{Hash, Outcome, decode_text, quoted};
+use cretoai_types::{Hash, Outcome, quoted};
 use cretoai_verify::extract::{self, Cursor, PageReader};
 use std::{
     cell::{Cell, RefCell},

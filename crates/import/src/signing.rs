@@ -5,6 +5,7 @@
 
 use crate::plan::Plan;
 use anyhow::{Context, Result, bail, ensure};
+use cretoai_args::encoding::decode_text;
 use cretoai_control::{
     api::{decode_base64, encode_base64},
     files,
@@ -12,7 +13,7 @@ use cretoai_control::{
 };
 use cretoai_erasure::{CLOCK_SKEW_MS, Order, SignedOrder};
 use cretoai_erasure_cli::AdminKey;
-use cretoai_types::{AdminPolicy, AdminSignatures, Hash, ORDER_VALID_MS, Signature, decode_text};
+use cretoai_types::{AdminPolicy, AdminSignatures, Hash, ORDER_VALID_MS, Signature};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 

@@ -27,7 +27,7 @@ pub fn decoded<'a>(content_type: &str, event: &'a [u8]) -> Cow<'a, [u8]> {
 
 /// UTF-16 or UTF-32, in which a line feed is not one byte.
 ///
-/// Events do not go through [`cretoai_types::decode_text`]. Their content must not fail a request,
+/// Events do not go through [`cretoai_args::encoding::decode_text`]. Their content must not fail a request,
 /// because a shipper may drop the batch, and invalid units must be kept, not replaced. The result
 /// of the conversion is part of a payload's id, so it must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -69,7 +69,6 @@ mod receipt;
 mod receipt_error;
 mod reconfig;
 mod snapshot;
-mod text;
 mod tip;
 mod topic;
 mod validators;
@@ -113,7 +112,6 @@ pub use receipt::{MAX_RECEIPT, Receipt, ReceiptProof};
 pub use receipt_error::ReceiptError;
 pub use reconfig::{Approval, Change, ORDER_VALID_MS, Ready, Reconfig, SignedReconfig, Void};
 pub use snapshot::{Snapshot, SnapshotError};
-pub use text::{TextError, decode_text, decode_text_lossy};
 pub use tip::{Link, Tip};
 pub use topic::{NotATopic, Topic, quoted};
 pub use validators::{

@@ -4,8 +4,9 @@
 //! must accept the same files. The scan decides nothing, because the chain id covers the result.
 
 use crate::Error;
+use cretoai_args::encoding::decode_text_lossy;
 use cretoai_control::{api::decode_base64, keys::MlDsa87};
-use cretoai_types::{SignedGenesis, decode_text_lossy};
+use cretoai_types::SignedGenesis;
 use std::collections::BTreeSet;
 
 /// A shorter value of a key `genesis` is a label or a name.

@@ -37,7 +37,7 @@ use super::{
 };
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
-use cretoai_types::decode_text;
+use cretoai_args::encoding::decode_text;
 use serde::Deserialize;
 use std::{
     collections::{BTreeSet, HashMap, HashSet},

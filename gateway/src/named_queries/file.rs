@@ -1,9 +1,9 @@
 //! The file of named queries.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use cretoai_args::encoding::decode_text;
 use cretoai_http_api::{NamedQueryAdvice, NamedQueryView};
 use cretoai_search::{Field, Query, Syntax};
-use cretoai_types::decode_text;
 use cretoai_verify::time::parse_at;
 use serde::Deserialize;
 use std::{collections::HashSet, sync::Arc};

@@ -12,7 +12,7 @@ pub use pattern::{Compiled, Pattern};
 #[doc(hidden)]
 pub use spelling::{RESPELLED_PROFILE, fold_name, respelled_profile};
 
-use cretoai_types::decode_text;
+use cretoai_args::encoding::decode_text;
 use jiff::tz::TimeZone;
 use pattern::MAX_OWN_SIZE;
 use std::{

@@ -1,7 +1,7 @@
 //! Reads a text file line by line, in bounded memory unless it is UTF-16.
 
 use crate::Error;
-use cretoai_types::decode_text_lossy;
+use cretoai_args::encoding::decode_text_lossy;
 use std::io::{self, BufRead, Read};
 
 const MAX_LINE: usize = 16 << 10;

@@ -5,7 +5,8 @@ use crate::{
     Error,
     record::{number, sha256},
 };
-use cretoai_types::{Hash, decode_text_lossy};
+use cretoai_args::encoding::decode_text_lossy;
+use cretoai_types::Hash;
 use std::ops::Range;
 
 /// A witness of the anchor log.

@@ -12,9 +12,10 @@ pub(crate) use store::Store;
 
 use super::members::Addresses;
 use crate::kept::Kept;
+use cretoai_args::encoding::decode_text;
 use cretoai_client::Server;
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{EpochPin, EpochStep, Genesis, Hash, Validators, decode, decode_text, encode};
+use cretoai_types::{EpochPin, EpochStep, Genesis, Hash, Validators, decode, encode};
 use futures::future::join_all;
 use select::{Selection, fork, has_pin};
 use std::{
