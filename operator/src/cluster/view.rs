@@ -47,6 +47,28 @@ const CLOCK_OFF_MS: u64 = 5_000;
 /// The fewest validators that survive the loss of a zone, under protocol 4.
 const ZONE_TOLERANT_REPLICAS: usize = 6;
 
+/// What is known about the release of the gateway's image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GatewayImage {
+    /// It is the default image, or a pod of `spec.api.image` has shown a supported release.
+    Supported,
+    /// No pod of `spec.api.image` has responded in this reconcile.
+    Unknown,
+    /// `spec.api.image` is too old, as this error message says.
+    TooOld(String),
+}
+
+impl GatewayImage {
+    /// Returns the error message if the image is known to be too old.
+    #[must_use]
+    pub fn too_old_message(&self) -> Option<String> {
+        match self {
+            Self::TooOld(message) => Some(message.clone()),
+            Self::Supported | Self::Unknown => None,
+        }
+    }
+}
+
 /// All that one reconcile has observed of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
@@ -103,8 +125,8 @@ pub struct ClusterView {
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known. Such
     /// an issuer signs tokens for many organizations.
     pub gateway_warnings: Option<u32>,
-    /// The error message if `spec.api.image` is known to be too old for this operator.
-    pub gateway_too_old: Option<String>,
+    /// Whether this operator supports the release of the gateway's image.
+    pub gateway_image: GatewayImage,
     /// Whether the validators' Nodes are known to be in several zones, and none runs on a Node
     /// without a zone. It is read only if [`Self::is_sized_for_zones`].
     pub has_several_zones: bool,

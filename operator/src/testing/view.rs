@@ -3,7 +3,8 @@
 use super::{Running, World, peer, report};
 use crate::{
     cluster::view::{
-        AdminKey, Attested, ClusterView, GenesisConfigMap, JoiningNode, Pod, Report, Volume,
+        AdminKey, Attested, ClusterView, GatewayImage, GenesisConfigMap, JoiningNode, Pod, Report,
+        Volume,
     },
     resources::{GATEWAY_API, Key, Kind, MONITORING_API},
 };
@@ -190,7 +191,7 @@ impl World {
             pods_refused: None,
             gateway_failure: None,
             gateway_warnings: None,
-            gateway_too_old: None,
+            gateway_image: GatewayImage::Supported,
             has_several_zones: false,
             lacks_zones: false,
             missing_class: None,

@@ -12,7 +12,10 @@
 
 use super::labelled;
 use crate::{
-    cluster::{snapshot::running_ip, view::ClusterView},
+    cluster::{
+        snapshot::running_ip,
+        view::{ClusterView, GatewayImage},
+    },
     job::is_overdue,
     names::METRICS_PORT,
     nodes::Connector,
@@ -76,26 +79,29 @@ async fn metrics(client: &Client, view: &ClusterView) -> Result<Option<String>, 
     Ok(scrape(address).await)
 }
 
-/// Returns the error message if a pod that runs `spec.api.image` shows that image to be too old.
-/// The default image comes with the operator, and is not checked.
-pub(super) async fn too_old_message(
+/// Asks a pod that runs `spec.api.image` whether that image is too old. The default image comes
+/// with the operator, and is not checked.
+pub(super) async fn check_image(
     client: &Client,
     connector: &dyn Connector,
     cluster: &Cluster,
-) -> Result<Option<String>, kube::Error> {
+) -> Result<GatewayImage, kube::Error> {
     let Some(image) = cluster.spec.api.as_ref().and_then(|api| api.image.as_deref()) else {
-        return Ok(None);
+        return Ok(GatewayImage::Supported);
     };
 
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
     let ip = pods.items.iter().filter(|pod| runs_image(pod, image)).find_map(running_ip);
-    let Some(ip) = ip else { return Ok(None) };
+    let Some(ip) = ip else { return Ok(GatewayImage::Unknown) };
 
     // A pod that does not respond says nothing about its release.
-    let Ok(report) = loaded_config(connector, ip).await else { return Ok(None) };
-    let is_too_old = report.as_ref().is_none_or(version::is_too_old_gateway);
-    Ok(is_too_old.then(|| version::too_old_message(&format!("image {image}"), "spec.api.image")))
+    let Ok(report) = loaded_config(connector, ip).await else { return Ok(GatewayImage::Unknown) };
+    if report.as_ref().is_none_or(version::is_too_old_gateway) {
+        let message = version::too_old_message(&format!("image {image}"), "spec.api.image");
+        return Ok(GatewayImage::TooOld(message));
+    }
+    Ok(GatewayImage::Supported)
 }
 
 /// Returns true if a gateway pod has `image`, and is not terminating.

@@ -29,7 +29,7 @@ pub use safeguards::retained_safeguards;
 
 use crate::{
     clock::Clock,
-    cluster::view::{AdminKey, Ceremony, ClusterView, GenesisConfigMap, Volume},
+    cluster::view::{AdminKey, Ceremony, ClusterView, GatewayImage, GenesisConfigMap, Volume},
     failure::Failure,
     names::{BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, SAFEGUARDS, label_selector},
     nodes::{Connector, NodeClient},
@@ -175,7 +175,7 @@ pub async fn observe(
         pods_refused: None,
         gateway_failure: None,
         gateway_warnings: None,
-        gateway_too_old: None,
+        gateway_image: GatewayImage::Unknown,
         has_several_zones: false,
         lacks_zones: false,
         missing_class: missing_class(client, &cluster).await?,
@@ -215,7 +215,7 @@ pub async fn observe(
 
     view.gateway_failure = gateway_failure(client, &view, now).await?;
     gateway::observe(client, &mut view).await?;
-    view.gateway_too_old = gateway::too_old_message(client, connector, &view.cluster).await?;
+    view.gateway_image = gateway::check_image(client, connector, &view.cluster).await?;
 
     // The lists are large, and the nodes may take seconds to respond, so the memory is freed first.
     drop((claims, pods));

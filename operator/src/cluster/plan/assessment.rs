@@ -253,7 +253,7 @@ impl Assessment {
                 .filter(|_| view.cluster.spec.image.is_some())
                 .map(|held| held.message)
                 .or_else(|| too_old_image_message(view))
-                .or_else(|| view.gateway_too_old.clone()),
+                .or_else(|| view.gateway_image.too_old_message()),
             storage: view.storage.values().copied().collect(),
             full_volumes: (view.storage.iter())
                 .filter_map(|(ordinal, storage)| (storage.available_bytes == 0).then_some(*ordinal))

@@ -13,7 +13,7 @@
 //! old for this operator.
 
 use super::step::ReconfigurationKind;
-use crate::cluster::view::{ClusterView, Pod};
+use crate::cluster::view::{ClusterView, GatewayImage, Pod};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::{Change, DEFAULT_PROTOCOL, GENESIS_PROTOCOL, PROTOCOL};
@@ -60,7 +60,14 @@ pub(super) fn wait_reason(
     }
 
     // The gateway verifies the validators' signatures, so it has to know the version too.
-    view.gateway_too_old.clone()
+    match &view.gateway_image {
+        GatewayImage::Supported => None,
+        GatewayImage::TooOld(message) => Some(message.clone()),
+        GatewayImage::Unknown => Some(format!(
+            "protocol version {protocol} needs a gateway that supports it, and no pod of \
+             spec.api.image responds; wait for one"
+        )),
+    }
 }
 
 /// Describes the effect of a higher protocol version for people.
@@ -91,7 +98,8 @@ pub(super) fn desired(
     // The raise waits for the end of a rollout, which may be a rollback. A gateway that is too old
     // is no error here, because the status already has the reason `ImageTooOld`.
     let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
-    if !view.pods.values().all(is_newest) || view.gateway_too_old.is_some() {
+    let is_gateway_too_old = matches!(view.gateway_image, GatewayImage::TooOld(_));
+    if !view.pods.values().all(is_newest) || is_gateway_too_old {
         return Ok(None);
     }
     if let Some(reason) = wait_reason(view, epoch, protocol) {

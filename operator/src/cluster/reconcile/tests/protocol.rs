@@ -159,6 +159,10 @@ async fn pinned_gateway_that_is_too_old_is_reported_and_delays_the_raise() {
     setup.patch(&pinned("4"));
     setup.patch(&json!({ "spec": { "api": { "image": "api:pinned" } } }));
 
+    // No pod runs that image yet, so it may be too old.
+    setup.settle().await;
+    assert_eq!(setup.nodes.protocol(), 1);
+
     let names = crate::names::Names::new("apps", "prod");
     let labels = crate::resources::gateway_managed_selector(&names);
     let pod = json!({
