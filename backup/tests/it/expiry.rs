@@ -6,6 +6,7 @@ use crate::{
     clock::with_jump,
     continuous::{Cluster, restored},
     expired_trash::age,
+    faulty_store::FaultyStore,
     mock::Mock,
     reader::{chain_of, encrypted},
 };
@@ -324,6 +325,28 @@ async fn unencrypted_cutoff_gives_up_no_record_that_the_destination_has_backed_u
         let inventory = Inventory::open(&destination).await.unwrap();
         assert_eq!((inventory.first(), inventory.holes()), (first, vec![]));
     }
+}
+
+#[tokio::test]
+async fn unencrypted_cutoff_is_not_copied_while_a_manifest_of_the_destination_is_failing() {
+    let (world, source) = expired_without_a_key().await;
+    let mut chain = world.node.chain.lock().await.clone();
+    let store = Arc::<FaultyStore>::default();
+    let chain_id = chain.id;
+    let destination = || {
+        let key = BackupKey::read(&"7".repeat(64)).unwrap();
+        Repository::new(store.clone(), "bucket", "", chain_id, Some(key))
+    };
+
+    // Only the older backup has the records that the cutoff would give up.
+    let older = chain.verified_backup(&destination(), "prod").await;
+    let paths = store.paths(&chain, "").await;
+    chain.first = 9;
+    chain.grow(2, 0).verified_backup(&destination(), "prod").await;
+    store.faults().failing.extend(paths.into_iter().filter(|path| path.as_ref().contains(&older)));
+
+    jobs::copy(&source, &destination()).await.unwrap_err();
+    assert_eq!(destination().cutoffs().newest("prod").await.unwrap(), None);
 }
 
 #[tokio::test]

@@ -63,6 +63,7 @@ pub(super) async fn encrypt_cutoffs(
 async fn has_encrypted_backup(repository: &Repository) -> Result<bool, BackupError> {
     let repository = repository.with_superseded();
     let backups = repository.backups().list_with(Paging::Lazy).await?;
+    repository.backups().check_none_failing(&backups).await?;
     Ok(backups.iter().flat_map(|backup| &backup.manifest).any(|summary| summary.key.is_some()))
 }
 
@@ -73,6 +74,8 @@ async fn clip_to_backups(
     target: &Repository,
 ) -> Result<Option<Cutoff>, BackupError> {
     let backups = target.backups().list_with(Paging::Lazy).await?;
+    target.backups().check_none_failing(&backups).await?;
+
     let starts =
         backups.into_iter().filter_map(|backup| Some((backup.manifest.ok()?.first, backup.id)));
     let oldest = starts.min();
