@@ -128,8 +128,8 @@ impl Inventory {
     pub async fn open_source(repository: &Repository) -> Result<Self, BackupError> {
         Self::open(repository).await.map_err(|error| match error {
             BackupError::Settings(reason) => BackupError::Settings(format!(
-                "if this chain was restored and never backed up there, run `cretoai-backup copy` \
-                 with its ancestor's --chain-id, and abandon that destination; {reason}"
+                "{reason}; if this chain was restored and never backed up there, run \
+                 `cretoai-backup copy` with its ancestor's --chain-id, and abandon that destination"
             )),
             other => other,
         })
