@@ -244,7 +244,15 @@ async fn resubmit_one(
     };
     match run.await {
         Ok(_) => std::fs::remove_file(ownership::name_file(&path))?,
-        Err(error) if error.is::<OtherRun>() => return Err(error),
+        Err(error) if error.is::<OtherRun>() => {
+            // Once the nodes have pruned the owner's claim, an empty journal would pass for the
+            // owner's, and a repeated command would submit everything again.
+            if std::fs::metadata(&path)?.len() == 0 {
+                std::fs::remove_file(&path)?;
+                std::fs::remove_file(ownership::name_file(&path))?;
+            }
+            return Err(error);
+        }
         Err(error) => {
             return Err(
                 error.context("the resubmission is incomplete; the same command resumes it")
