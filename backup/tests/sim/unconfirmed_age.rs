@@ -45,10 +45,11 @@ impl Simulation {
         self.archive_for_days(2).await;
         self.judge_unconfirmed_age(0).await;
 
+        let status = self.archivers[0].archiver.status();
         let mut world = self.shared.lock();
         if world.earlier.is_some() {
             let kind = (Invariant::Heals, Actor::Copy, Cause::KeepsFailing);
-            world.violate(kind, "the history has not arrived");
+            world.violate(kind, format_args!("the history has not arrived: {status:?}"));
         }
     }
 

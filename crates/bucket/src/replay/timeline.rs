@@ -483,7 +483,11 @@ impl TimelineView {
         let Some(part) = self.manifest.parts.get(index) else {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
         };
-        let (_, content) = self.content(repository, index, part).await?;
+
+        // The next record has that hash, and may be in a page that is not loaded.
+        let segment = repository.pages().segment_at(&self.manifest, sequence + 1).await?;
+        let part = segment.map_or(*part, Part::Object);
+        let (_, content) = self.content(repository, index, &part).await?;
         Ok(content.proposals().find(|next| next.sequence.0 > sequence).map(|next| next.prev))
     }
 
