@@ -39,6 +39,8 @@ pub(super) struct Heads {
 struct PoolState {
     /// The oldest record that a node claims to have.
     first_record: Option<u64>,
+    /// The same among the nodes that do not lag behind most others.
+    first_current_record: Option<u64>,
     /// The nodes that have failed since they last delivered records. They are tried last.
     failed: BTreeSet<String>,
 }
@@ -64,6 +66,11 @@ impl NodePool {
     /// Returns the oldest record that a node claimed to have in the last [`Self::heads`].
     pub(super) fn first_record(&self) -> Option<u64> {
         self.state().first_record
+    }
+
+    /// Like [`Self::first_record`], but without the nodes that lag, which a merge passes over.
+    pub(super) fn first_current_record(&self) -> Option<u64> {
+        self.state().first_current_record
     }
 
     /// Returns whether the node has failed since it last delivered records.
@@ -92,7 +99,13 @@ impl NodePool {
         let (firsts, mut responded): (Vec<u64>, Vec<Head>) =
             responses.into_iter().flatten().unzip();
 
+        let mut claims: Vec<u64> = responded.iter().map(|head| head.sequence).collect();
+        claims.sort_unstable();
+        let median = claims.get(claims.len() / 2).copied().unwrap_or_default();
+        let current = firsts.iter().zip(&responded).filter(|(_, head)| head.sequence >= median);
+
         let mut state = self.state();
+        state.first_current_record = current.map(|(first, _)| *first).min();
         state.first_record = firsts.into_iter().min();
         state.failed.retain(|name| responded.iter().any(|head| head.name == *name));
         responded.sort_by_key(|head| (state.failed.contains(&head.name), Reverse(head.sequence)));

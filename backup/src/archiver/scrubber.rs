@@ -15,6 +15,15 @@ use tracing::{info, warn};
 /// state is unknown.
 const FAILURES: u32 = 3;
 
+/// Something that a merge would mend.
+#[derive(Clone, Copy)]
+pub(super) struct Repair {
+    /// Identifies the object or the hole.
+    id: Hash,
+    /// Whether a node that does not lag claims to have records of the newest open hole.
+    has_source: bool,
+}
+
 /// The results of the last inventory.
 #[derive(Default)]
 pub(super) struct Findings {
@@ -28,12 +37,12 @@ pub(super) struct Findings {
     failures: u32,
     /// The last sequence of the newest hole that nobody has accepted, or 0.
     pub(super) lacking: u64,
-    /// Identifies what a merge would mend.
-    pub(super) repair: Option<Hash>,
+    /// What a merge would mend.
+    pub(super) repair: Option<Repair>,
     /// The accepted losses that the chain has no entry for yet.
     pub(super) unlogged: Vec<Loss>,
-    /// The last repair that a merge has attempted. It is not attempted again.
-    pub(super) attempted: Option<Hash>,
+    /// The last repair that a merge has attempted. It is repeated only if it had no source.
+    pub(super) attempted: Option<Repair>,
 }
 
 impl Findings {
@@ -41,9 +50,14 @@ impl Findings {
         self.failures >= FAILURES
     }
 
-    /// Returns whether a merge would mend something that no merge has attempted yet.
+    /// Returns whether a merge would mend something that no merge has attempted yet, or only while
+    /// the nodes with its records were down or lagged.
     pub(super) fn needs_merge(&self) -> bool {
-        self.repair.is_some() && self.repair != self.attempted
+        let Some(repair) = self.repair else { return false };
+        self.attempted.is_none_or(|attempted| {
+            let has_new_source = repair.has_source && !attempted.has_source;
+            repair.id != attempted.id || cretoai_bucket::guard!(RepairAwaitsSource, has_new_source)
+        })
     }
 }
 
@@ -137,6 +151,7 @@ impl Scrubber {
         let inventory = inventory.await;
 
         let nodes_first = self.pool.first_record().unwrap_or(u64::MAX);
+        let current_first = self.pool.first_current_record().unwrap_or(u64::MAX);
         let mut state = self.state();
         let findings = &mut state.findings;
         let (lost_order, inventory) = match inventory {
@@ -160,13 +175,15 @@ impl Scrubber {
         let late_start = (inventory.first() > 1 && !inventory.starts_at_cutoff()).then(|| {
             format!("the archive starts at record {}; earlier ones were pruned", inventory.first())
         });
+        let lacking = holes.iter().rfind(|hole| !hole.accepted).map_or(0, |hole| hole.last);
+        let has_source = current_first <= lacking;
         *findings = Findings {
             problem: problem.filter(|_| cretoai_bucket::guard!(StatusNamesHoles)),
             notice: inventory.old_key_notice().or(late_start),
             error: None,
             failures: 0,
-            lacking: holes.iter().rfind(|hole| !hole.accepted).map_or(0, |hole| hole.last),
-            repair: inventory.repair(nodes_first),
+            lacking,
+            repair: inventory.repair(nodes_first).map(|id| Repair { id, has_source }),
             unlogged: inventory.unlogged_losses().to_vec(),
             attempted: findings.attempted,
         };

@@ -265,6 +265,11 @@ fn discarded_show_cancels_a_hide_that_an_earlier_restore_has_discarded() {
 }
 
 #[test]
+fn archiver_mends_a_hole_once_the_only_node_with_its_records_has_caught_up() {
+    run(132_000_059).assert_no_violation("seed 132000059");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -220,6 +220,8 @@ pub enum Guard {
     CopyClipsCutoff,
     /// A copy ignores unencrypted documents if its source has any encrypted backup.
     CopyDistrustsMixedSource,
+    /// The archiver repeats a repair once a node with the records has returned or caught up.
+    RepairAwaitsSource,
 }
 
 thread_local! {
