@@ -270,6 +270,11 @@ fn archiver_mends_a_hole_once_the_only_node_with_its_records_has_caught_up() {
 }
 
 #[test]
+fn backup_takes_over_no_records_across_a_gap_if_its_first_object_was_marked() {
+    run(132_000_143).assert_no_violation("seed 132000143");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

@@ -117,12 +117,17 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::CopyClipsCutoff, &[ForgedCutoff], 0),
     (Guard::CopyDistrustsMixedSource, &[ForgedBackup], 0),
     (Guard::RepairAwaitsSource, &[], 132_000_059),
+    (Guard::TakeoverLeavesNoGap, &[], 132_000_143),
 ];
 
 /// The guards whose conditions need several faults in a row, so that CI's few seeds may miss them.
 /// The seed that [`MUTANTS`] lists for each one reaches it.
-pub const RARE: &[Guard] =
-    &[Guard::CutoffCountsBeforeLoss, Guard::PruneReordersPostdated, Guard::RepairAwaitsSource];
+pub const RARE: &[Guard] = &[
+    Guard::CutoffCountsBeforeLoss,
+    Guard::PruneReordersPostdated,
+    Guard::RepairAwaitsSource,
+    Guard::TakeoverLeavesNoGap,
+];
 
 /// Returns each guard with the number of seeds in which its condition has held, the rarest first.
 pub fn reach(seeds: &[BTreeMap<Guard, u64>]) -> Vec<(usize, Guard)> {

@@ -222,6 +222,8 @@ pub enum Guard {
     CopyDistrustsMixedSource,
     /// The archiver repeats a repair once a node with the records has returned or caught up.
     RepairAwaitsSource,
+    /// A backup takes over older objects only if they end right before its first record.
+    TakeoverLeavesNoGap,
 }
 
 thread_local! {

@@ -19,6 +19,13 @@ impl Inventory {
     /// because no manifest names them.
     pub(crate) fn adjoining(&self) -> &[Span] {
         let end = self.spans.partition_point(|span| span.last < self.head.first());
+        // If that backup's first object has a fault, even an obsolete mark, another object may
+        // supply records on both sides of its start. The spans before that one would leave a gap.
+        let straddles = self.spans.get(end).is_some_and(|span| span.first < self.head.first());
+        if crate::guard!(TakeoverLeavesNoGap, straddles) {
+            return &[];
+        }
+
         let start = self.spans[..end].iter().rposition(|span| span.fault.is_some());
         let readable = &self.spans[start.map_or(0, |hole| hole + 1)..end];
 
