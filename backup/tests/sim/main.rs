@@ -275,6 +275,12 @@ fn backup_takes_over_no_records_across_a_gap_if_its_first_object_was_marked() {
 }
 
 #[test]
+fn copied_backup_is_not_verified_if_pruning_takes_its_certificates_meanwhile() {
+    let focus = [Fault::EncryptingMove, Fault::Disaster, Fault::Disrupt, Fault::Hold];
+    run_until(132_000_104, &focus, Until::End).assert_no_violation("seed 132000104");
+}
+
+#[test]
 fn a_seed_gives_the_same_run_twice() {
     // The last has two archivers, which expire records.
     for seed in [0, 1, 2, 243] {

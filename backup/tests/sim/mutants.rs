@@ -4,7 +4,7 @@ use crate::{
     ALL_SEEDS,
     expiry::SAVED,
     faults::Fault::{
-        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster,
+        self, AgeChange, ArchiverOnly, BadSector, Brief, Damage, Deadline, Disaster, Disrupt,
         EarlyIncrement, EmptyTrash, EncryptingMove, Expiry, FailedRound, FailedVerification,
         FinalCopy, ForgedBackup, ForgedCutoff, Hold, IdleRestore, LastIncrement, LateStart,
         LateUpgrade, Leak, LongPause, LostBackup, MarkedAncestor, MissingKey, Move, PagedDamage,
@@ -118,6 +118,7 @@ const MUTANTS: &[(Guard, &[Fault], u64)] = &[
     (Guard::CopyDistrustsMixedSource, &[ForgedBackup], 0),
     (Guard::RepairAwaitsSource, &[], 132_000_059),
     (Guard::TakeoverLeavesNoGap, &[], 132_000_143),
+    (Guard::CopyRechecksCertificates, &[EncryptingMove, Disaster, Disrupt, Hold], 132_000_104),
 ];
 
 /// The guards whose conditions need several faults in a row, so that CI's few seeds may miss them.

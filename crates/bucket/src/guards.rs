@@ -224,6 +224,8 @@ pub enum Guard {
     RepairAwaitsSource,
     /// A backup takes over older objects only if they end right before its first record.
     TakeoverLeavesNoGap,
+    /// A copy does not mark a backup as verified if its certificates went after the last listing.
+    CopyRechecksCertificates,
 }
 
 thread_local! {

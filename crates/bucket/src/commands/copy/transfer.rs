@@ -9,7 +9,7 @@ use crate::{
     BackupError,
     commands::{
         repair::{orphans::not_copied, replicas::Replicator},
-        verify::mark_reread,
+        verify::mark_copied,
     },
     dir::or_second_copy,
     format::{
@@ -318,9 +318,8 @@ impl<'a> Transfer<'a> {
         // A merge may have replaced the backup during the copy.
         let is_verified =
             listed.map_or(self.verified.contains(&source.id), |listed| listed.verified);
-        if is_verified && is_whole {
-            mark_reread(&to, id, to.now()).await?;
-        } else {
+        let is_marked = is_verified && is_whole && mark_copied(&to, id).await?;
+        if !is_marked {
             let marker = to.dir().path_in(Directory::Damaged, id);
             to.dir().overwrite(&marker, to.now().to_string().into()).await?;
             Replicator::new(&to).replicate_backup(id, &manifest).await?;

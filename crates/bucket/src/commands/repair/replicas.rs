@@ -263,11 +263,14 @@ impl<'a> Replicator<'a> {
 
     /// Makes sure that a backup's certificates, snapshot and manifest each have two intact copies.
     /// The second one of the manifest enters the backup into the catalog.
+    ///
+    /// Returns false if the certificates or the snapshot have no readable copy.
     pub(crate) async fn replicate_backup(
         self,
         id: &str,
         manifest: &ManifestView,
-    ) -> Result<(), BackupError> {
+    ) -> Result<bool, BackupError> {
+        let mut has_certificates = true;
         for object in manifest.certificates() {
             let name = object.name();
             let paths = [self.blobs.path(&name), self.dir.path_in(Directory::Replicas, &name)];
@@ -275,13 +278,15 @@ impl<'a> Replicator<'a> {
                 // The manifest still names the records, which newer certificates can prove.
                 Err(error) if error.is_unreadable() || matches!(error, BackupError::Key { .. }) => {
                     warn!(%error, id, "the certificates of this backup cannot be read");
+                    has_certificates = false;
                 }
                 replicated => replicated?,
             }
         }
 
         let paths = [self.manifests.path(id), self.manifests.entry_path(id, manifest)];
-        self.replicate(paths, Expected::Manifest(id.to_owned())).await
+        self.replicate(paths, Expected::Manifest(id.to_owned())).await?;
+        Ok(has_certificates)
     }
 
     /// Makes sure that the documents, and the markers in these directories, each have two copies.

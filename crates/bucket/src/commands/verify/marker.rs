@@ -22,7 +22,31 @@ pub(crate) async fn mark_reread(
 ) -> Result<(), BackupError> {
     let manifest = repository.backups().view(id).await?;
     Box::pin(Replicator::new(repository).replicate_backup(id, &manifest)).await?;
+    write_marker(repository, id, cursor).await
+}
 
+/// Marks a copied backup as verified, unless its certificates are gone. Returns whether it did.
+///
+/// A pruning that began before the manifest arrived may remove certificates that the copy has found
+/// in place, because another backup with the same end had them.
+pub(crate) async fn mark_copied(repository: &Repository, id: &str) -> Result<bool, BackupError> {
+    let cursor = repository.now();
+    let manifest = repository.backups().view(id).await?;
+    let has_certificates =
+        Box::pin(Replicator::new(repository).replicate_backup(id, &manifest)).await?;
+    if crate::guard!(CopyRechecksCertificates, !has_certificates) {
+        return Ok(false);
+    }
+
+    write_marker(repository, id, cursor).await?;
+    Ok(true)
+}
+
+async fn write_marker(
+    repository: &Repository,
+    id: &str,
+    cursor: Timestamp,
+) -> Result<(), BackupError> {
     let content = format!("{cursor}{}", repository.markers().destination_annotation());
     let marker = repository.markers().verified_path(id);
     match repository.dir().write_raw(&marker, content.into()).await {

@@ -8,8 +8,8 @@
 mod marker;
 pub(crate) mod progress;
 
-pub(crate) use marker::mark_reread;
 pub use marker::mark_verified;
+pub(crate) use marker::{mark_copied, mark_reread};
 
 use crate::{
     BackupError,
