@@ -631,7 +631,7 @@ async fn a_stream_ends_when_its_reader_is_no_longer_known() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn port_8080_speaks_tls_and_a_caller_has_its_rate() {
     let world = World::new([Manner::Honest; 4]).await;
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
+    let folder = "tests/certificates";
     let (certificate, key) = (format!("{folder}/localhost.pem"), format!("{folder}/localhost.key"));
     let arguments =
         ["--tls-certificate", &certificate, "--tls-key", &key, "--requests-per-second", "5"];
@@ -714,7 +714,7 @@ async fn rate_limit_spares_static_files_and_the_events_of_refused_requests() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_behind_one_address_may_all_connect_by_tls_at_once() {
     let world = World::new([Manner::Honest; 4]).await;
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
+    let folder = "tests/certificates";
     let (certificate, key) = (format!("{folder}/localhost.pem"), format!("{folder}/localhost.key"));
     let arguments = ["--tls-certificate", &certificate, "--tls-key", &key];
     let (_, gateway) = gateway(&world, &arguments).await;
@@ -732,7 +732,7 @@ async fn clients_behind_one_address_may_all_connect_by_tls_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prometheus_hears_how_long_the_certificate_is_valid() {
     let world = World::new([Manner::Honest; 4]).await;
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
+    let folder = "tests/certificates";
     let (certificate, key) = (format!("{folder}/localhost.pem"), format!("{folder}/localhost.key"));
     let arguments = ["--tls-certificate", &certificate, "--tls-key", &key];
     let (_, gateway) = gateway(&world, &arguments).await;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use cretoai_test_support::paths;
 use rustix::{
     pipe::fcntl_getpipe_size,
     process::{Pid, Signal, kill_process},
@@ -48,7 +49,7 @@ fn unread_pipe(closed: bool) -> (Option<PipeReader>, PipeWriter) {
 fn start(directory: &Path, listen: SocketAddr, log: PipeWriter) -> Process {
     let kubeconfig = directory.join("kubeconfig");
     std::fs::write(&kubeconfig, KUBECONFIG).unwrap();
-    let started = Command::new(env!("CARGO_BIN_EXE_cretoai-operator"))
+    let started = Command::new(paths::program("cretoai-operator"))
         .args(["--node-image=none", &format!("--listen={listen}")])
         .env("KUBECONFIG", kubeconfig)
         .env("RUST_LOG", "info")

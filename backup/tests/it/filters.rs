@@ -8,6 +8,7 @@ use crate::{
 use bytes::Bytes;
 use cretoai_backup::reader::summarize;
 use cretoai_bucket::{backend::bucket::Bucket, format::key::BackupKey, repository::Repository};
+use cretoai_test_support::paths;
 use futures::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{
@@ -100,7 +101,7 @@ async fn lookup_does_not_read_every_summary() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a benchmark, which needs the built CLI"]
 async fn requests_among_twenty_thousand_objects() {
-    let cli = PathBuf::from(env!("CARGO_BIN_EXE_cretoai-backup")).with_file_name("cretoai");
+    let cli = PathBuf::from(paths::program("cretoai-backup")).with_file_name("cretoai");
     check_requests(20_000, Duration::from_millis(100), Some(cli)).await;
 }
 

@@ -62,6 +62,7 @@ use cretoai_bucket::{
     replay::forks::resolve,
     repository::Repository,
 };
+use cretoai_test_support::paths;
 use cretoai_trash::EmptyNow;
 use object_store::memory::InMemory;
 use std::{sync::Arc, time::Duration};
@@ -103,7 +104,7 @@ async fn ids(repository: &Repository) -> Vec<String> {
 
 /// Runs the binary with only these variables. Returns its output, or its error.
 async fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
-    let output = tokio::process::Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+    let output = tokio::process::Command::new(paths::program("cretoai-backup"))
         .args(arguments)
         .env_clear()
         .envs(variables.iter().copied())

@@ -14,8 +14,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 /// Holds a self-signed CA certificate for `ledger.test`.
-const CERTIFICATES: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/client/tests/certificates");
+const CERTIFICATES: &str = "../crates/client/tests/certificates";
 
 /// Starts a proxy whose tunnels all end at `mock`. Returns its URL.
 async fn proxy(mock: Mock) -> String {

@@ -1,5 +1,6 @@
 //! The program as a process of its own, with a log that nobody takes.
 
+use cretoai_test_support::paths;
 use rustix::pipe::fcntl_getpipe_size;
 use std::{
     io::{Write, pipe},
@@ -17,7 +18,7 @@ fn a_job_ends_with_its_result_although_nobody_takes_its_log() {
         if !closed {
             log.write_all(&vec![b'.'; fcntl_getpipe_size(&log).unwrap()]).unwrap();
         }
-        let mut job = Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+        let mut job = Command::new(paths::program("cretoai-backup"))
             .args(["list", "--bucket", "backups", "--result"])
             .arg(&result)
             .env_remove("AWS_ACCESS_KEY_ID")

@@ -2,6 +2,7 @@
 
 use crate::{bucket, chain::Chain, mock::Mock};
 use cretoai_bucket::{backend::bucket::Bucket, commands::drill::drill, repository::Repository};
+use cretoai_test_support::paths;
 use cretoai_types::Hash;
 use futures::TryStreamExt;
 use object_store::{Error, ObjectStoreExt};
@@ -14,7 +15,7 @@ async fn proxy_serves_reads_below_its_prefix_to_the_holder_of_the_token() {
     let repository = direct.repository(chain.id).unwrap();
     chain.grow(3, 0).verified_backup(&repository, "prod").await;
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let _proxy = tokio::process::Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+    let _proxy = tokio::process::Command::new(paths::program("cretoai-backup"))
         .args(["proxy", "--bucket=chains", "--prefix", &direct.prefix, "--endpoint", &mock.url])
         .args([format!("--port={port}"), format!("--token-hash={}", Hash::of_bytes(b"token"))])
         .env_clear()

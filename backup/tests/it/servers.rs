@@ -9,7 +9,7 @@ use cretoai_bucket::{
     inventory::Inventory,
     repository::Repository,
 };
-use cretoai_test_support::poll::until_true;
+use cretoai_test_support::{paths, poll::until_true};
 use cretoai_verify::anchor::Anchor;
 use futures::TryStreamExt;
 use http::{Request, response::Parts};
@@ -72,7 +72,7 @@ async fn s3_request(request: http::request::Builder, body: &'static str) -> Opti
 
 async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
     let (ports, _sockets) = reserve_ports::<10>();
-    let mut weed = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/s3-server"));
+    let mut weed = Command::new(paths::from_package("../scripts/lib/s3-server"));
     weed.args(["127.0.0.1", ".", "chains"])
         .args(ports.map(|port| port.to_string()))
         .envs([("AWS_ACCESS_KEY_ID", "access-key"), ("AWS_SECRET_ACCESS_KEY", "secret-key")]);
@@ -109,7 +109,7 @@ async fn reader_memory_by_archive_size() {
         let (ports, _sockets) = reserve_ports::<2>();
         let [api, probes] = ports.map(|port| ([127, 0, 0, 1], port).into());
         let (process, _directory) = start(
-            Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+            Command::new(paths::program("cretoai-backup"))
                 .args([
                     "serve",
                     "--bucket=chains",

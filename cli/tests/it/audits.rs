@@ -1,16 +1,17 @@
 //! `verify` on the audits that the verifiers of all languages share, and its memory.
 
+use cretoai_test_support::paths;
 use serde_json::{Map, Value};
 use std::{fs, io, path::Path, process::Command};
 
-const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/audits");
+const VECTORS: &str = "../clients/vectors/audits";
 
 /// The flags with which an intact extract of the first epoch passes without anchors.
 const ACCEPTING: &str = "--genesis=chain.genesis --epochs=first.epochs --unanchored";
 
 /// The exit code, standard output and standard error.
 fn verify(home: &Path, arguments: &str) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    let mut command = Command::new(paths::program("cretoai"));
     command.current_dir(VECTORS).arg("--home").arg(home).arg("verify");
     let output = command.args(arguments.split_whitespace()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -57,7 +58,7 @@ fn exit_code_is_the_verdict_even_if_nobody_reads_the_output() {
     for (arguments, code) in [("chain.genesis", 1), ("honest.extract", 3)] {
         let (home, (reader, writer)) = (tempfile::tempdir().unwrap(), io::pipe().unwrap());
         drop(reader);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+        let mut command = Command::new(paths::program("cretoai"));
         command.current_dir(VECTORS).arg("--home").arg(home.path());
         command.args(["verify", "--genesis=chain.genesis"]).args(arguments.split(' '));
         let status = command.stdout(writer.try_clone().unwrap()).stderr(writer).status();

@@ -1,13 +1,14 @@
 //! `audit` on the bundles that the verifiers of all languages share, and its directory.
 
+use cretoai_test_support::paths;
 use serde_json::{Map, Value};
 use std::{fs, path::Path, process::Command};
 
-const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/bundles");
+const VECTORS: &str = "../clients/vectors/bundles";
 
 /// The exit code, standard output and standard error.
 fn audit(arguments: &str) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    let mut command = Command::new(paths::program("cretoai"));
     command.current_dir(VECTORS).arg("audit");
     let output = command.args(arguments.split_whitespace()).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

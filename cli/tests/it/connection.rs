@@ -1,5 +1,6 @@
 //! `cretoai` behind proxies, with token files and client certificates.
 
+use cretoai_test_support::paths;
 use rustls::{
     RootCertStore, ServerConfig, ServerConnection, StreamOwned,
     crypto::aws_lc_rs::default_provider,
@@ -59,7 +60,7 @@ fn echo(request: &str) -> (&'static str, String) {
 }
 
 fn cretoai(home: &TempDir, variables: &[(&str, &str)], arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    let mut command = Command::new(paths::program("cretoai"));
     command.env_clear().env("CRETO_HOME", home.path()).envs(variables.iter().copied());
     command.current_dir(home).args(arguments).output().unwrap()
 }
@@ -123,8 +124,7 @@ fn tail_reconnects_with_the_renewed_token_file() {
 
 #[test]
 fn client_certificate_is_presented_to_a_self_signed_server() {
-    let file =
-        |name| format!("{}/../crates/client/tests/certificates/{name}", env!("CARGO_MANIFEST_DIR"));
+    let file = |name| paths::from_package(&format!("../crates/client/tests/certificates/{name}"));
     let provider = Arc::new(default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(file("client.pem")).unwrap()).unwrap();

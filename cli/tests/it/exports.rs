@@ -1,6 +1,7 @@
 //! `cretoai search` against a server whose exports break off or are of no use.
 
 use cretoai_entry::{EntryView, ExportFrame};
+use cretoai_test_support::paths;
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
@@ -68,7 +69,7 @@ fn search_after(page: Value, flags: &[&str]) -> String {
     });
     let home = tempfile::tempdir().unwrap();
     let output = File::create(home.path().join("output")).unwrap();
-    let status = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let status = Command::new(paths::program("cretoai"))
         .args([&server, "search"])
         .args(flags)
         .arg("--home")
@@ -85,7 +86,7 @@ fn search_after(page: Value, flags: &[&str]) -> String {
 fn origins(export_head: String, cut: usize) -> String {
     let server = serve(move |stream| respond(stream, &export_head, cut));
     let home = tempfile::tempdir().unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let output = Command::new(paths::program("cretoai"))
         .args([&server, "search", "--format=csv-exact", "--column=cursor", "--column=topic"])
         .arg("--home")
         .arg(home.path())

@@ -1,5 +1,6 @@
 //! `extract` against a server that replays the shared vectors, and `verify` of extracts.
 
+use cretoai_test_support::paths;
 use serde_json::Value;
 use std::{
     fs,
@@ -11,7 +12,7 @@ use std::{
 };
 
 fn vector(name: &str) -> String {
-    format!("{}/../clients/vectors/extracts/{name}", env!("CARGO_MANIFEST_DIR"))
+    paths::from_package(&format!("../clients/vectors/extracts/{name}"))
 }
 
 fn read_json(name: &str) -> Value {
@@ -62,7 +63,7 @@ fn serve(extract: &str, genesis: &str) -> String {
 }
 
 fn run(directory: &Path, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    let mut command = Command::new(paths::program("cretoai"));
     let home = tempfile::tempdir().unwrap();
     command.current_dir(directory).arg("--home").arg(home.path()).args(arguments).output().unwrap()
 }

@@ -1,6 +1,7 @@
 //! `cretoai tail --entries` against a server whose ledger is restored meanwhile.
 
 use crate::exports::{read_request, serve};
+use cretoai_test_support::paths;
 use serde_json::{Value, json};
 use std::{
     fs::{self, File},
@@ -50,7 +51,7 @@ fn restore_is_reported_between_the_entries_of_the_two_chains() {
     let path = home.path().join("output");
     let output = File::create(&path).unwrap();
 
-    let status = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let status = Command::new(paths::program("cretoai"))
         .args([&server, "tail", "--entries", "--from=1", "--count=2", "-ojson", "--home"])
         .arg(home.path())
         .stdout(output.try_clone().unwrap())

@@ -10,6 +10,7 @@ mod tails;
 mod uncertainty;
 
 use cretoai_entry::{EntryView, sha256};
+use cretoai_test_support::paths;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeSet, HashMap},
@@ -155,7 +156,7 @@ impl Lab {
     }
 
     fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+        let mut command = Command::new(paths::program("cretoai"));
         command.env_clear().env("CRETO_HOME", "home").env("CRETO_SERVER", &self.url);
         command.current_dir(&self.directory).args(arguments.split(' ')).stdin(Stdio::null());
         command

@@ -1,6 +1,7 @@
 //! Output and exit codes of `cretoai` for programs that do not read its output.
 
 use cretoai_client::{SourceList, api::NodeStatus};
+use cretoai_test_support::paths;
 use cretoai_types::EpochPin;
 use rustls::{
     ServerConfig, ServerConnection,
@@ -32,8 +33,8 @@ fn accept(mut stream: TcpStream) -> io::Result<()> {
 #[test]
 fn a_verified_receipt_is_told_to_programs_as_well() {
     let folder = tempfile::tempdir().unwrap();
-    let vector = |name| format!("{}/../clients/vectors/{name}", env!("CARGO_MANIFEST_DIR"));
-    let verified = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let vector = |name| paths::from_package(&format!("../clients/vectors/{name}"));
+    let verified = Command::new(paths::program("cretoai"))
         .args(["-o", "json", "verify", &vector("duplicate.receipt"), "--genesis"])
         .arg(vector("4.genesis"))
         .arg("--home")
@@ -74,7 +75,7 @@ fn a_payload_that_is_not_final_is_a_failure_whoever_reads_the_output() {
     drop(reader);
     // The program gives up after five seconds, because the time of this payload is over.
     let key = "aa".repeat(16);
-    let status = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let status = Command::new(paths::program("cretoai"))
         .args(["--server", &server, "--home"])
         .arg(folder.path())
         .arg("submit")
@@ -103,7 +104,7 @@ fn empty_sources_result_names_the_filters_without_hints_for_search() {
     let server = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || listener.incoming().flatten().map(list_no_sources).for_each(drop));
     let home = tempfile::tempdir().unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let output = Command::new(paths::program("cretoai"))
         .args(["--server", &server, "--home"])
         .arg(home.path())
         .args(["sources", "--topic", "audit*", "--until", "2026-01-01"])
@@ -121,7 +122,7 @@ fn receipt_of_a_position_says_how_to_get_the_id() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || listener.incoming().flatten().map(list_no_sources).for_each(drop));
-    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let output = Command::new(paths::program("cretoai"))
         .args(["--server", &server, "receipt", "12-0"])
         .output()
         .unwrap();
@@ -131,7 +132,7 @@ fn receipt_of_a_position_says_how_to_get_the_id() {
 
 /// The script with which a shell completes the program's arguments.
 fn completion(shell: &str) -> String {
-    let told = Command::new(env!("CARGO_BIN_EXE_cretoai")).args(["completion", shell]).output();
+    let told = Command::new(paths::program("cretoai")).args(["completion", shell]).output();
     String::from_utf8(told.unwrap().stdout).unwrap()
 }
 
@@ -165,7 +166,7 @@ fn bash_offers_verbs_and_the_flags_of_a_verb() {
 
 /// Starts a server with a certificate that no system trusts. Returns its address.
 fn untrusted() -> String {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/tests/certificates");
+    let folder = "../gateway/tests/certificates";
     let pem = |name: &str| fs::read(format!("{folder}/{name}")).unwrap();
     let chain = CertificateDer::pem_slice_iter(&pem("localhost.pem")).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(&pem("localhost.key")).unwrap();
@@ -193,7 +194,7 @@ fn untrusted() -> String {
 fn a_certificate_that_is_not_trusted_is_told_at_once_with_the_option_that_helps() {
     let (server, folder) = (untrusted(), tempfile::tempdir().unwrap());
     let began = Instant::now();
-    let ended = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let ended = Command::new(paths::program("cretoai"))
         .args(["--server", &server, "status", "--home"])
         .arg(folder.path())
         .output()
@@ -206,7 +207,7 @@ fn a_certificate_that_is_not_trusted_is_told_at_once_with_the_option_that_helps(
 /// The first line that the program writes for its user while it waits.
 fn told(server: &str, verb: &[&str]) -> String {
     let folder = tempfile::tempdir().unwrap();
-    let mut waiting = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+    let mut waiting = Command::new(paths::program("cretoai"))
         .args(["--server", server, "--home"])
         .arg(folder.path())
         .args(verb)

@@ -1,6 +1,7 @@
 //! `receipt`, `notarize` and `verify` with the shared vectors and a server that replays them.
 
 use cretoai_client::api::{NodeStatus, PayloadStatus};
+use cretoai_test_support::paths;
 use cretoai_types::{EpochPin, EpochStep, Payload, Receipt, decode, encode};
 use cretoai_verify::{Document, Proof};
 use serde_json::{Value, json};
@@ -17,7 +18,7 @@ const OCTETS: &str = "application/octet-stream";
 const JSON: &str = "application/json";
 
 fn vector(name: &str) -> String {
-    format!("{}/../clients/vectors/cases/{name}", env!("CARGO_MANIFEST_DIR"))
+    paths::from_package(&format!("../clients/vectors/cases/{name}"))
 }
 
 fn bytes(name: &str) -> Vec<u8> {
@@ -104,7 +105,7 @@ impl User {
 
     /// Standard output on success, standard error on failure.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+        let mut command = Command::new(paths::program("cretoai"));
         let command = command.current_dir(self.0.path()).args(["--home", "home"]);
         let output = command.args(arguments).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -7,6 +7,7 @@
 //! test writes new vectors, and leaves existing files alone.
 
 use cretoai_control::keys::{MlDsa87, SecretKey};
+use cretoai_test_support::paths;
 use cretoai_types::{
     AdminPolicy, Ballot, Certificate, CheckpointCertificate, CheckpointState, Domain, Epoch,
     EpochStep, Genesis, GenesisMember, Hash, Height, Member, MerklePath, NodeId, Outcome,
@@ -17,7 +18,7 @@ use serde_json::{Map, Value, json};
 use std::{fs, path::PathBuf};
 
 fn folder() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "..", "clients", "vectors"].iter().collect()
+    paths::from_package("../clients/vectors").into()
 }
 
 fn key(number: u32) -> SecretKey {

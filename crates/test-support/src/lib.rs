@@ -5,6 +5,7 @@
 pub mod linked;
 pub mod objects;
 pub mod own_process;
+pub mod paths;
 #[cfg(feature = "poll")]
 pub mod poll;
 mod seeds;

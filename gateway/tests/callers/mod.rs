@@ -33,7 +33,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tower::ServiceExt;
 
-pub const CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
+pub const CERTIFICATES: &str = "tests/certificates";
 
 pub fn pem(name: &str) -> String {
     std::fs::read_to_string(format!("{CERTIFICATES}/{name}")).unwrap()

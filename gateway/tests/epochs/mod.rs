@@ -8,7 +8,7 @@ use cretoai_client::{
     Answer,
     api::{NodeStatus, RecordPage},
 };
-use cretoai_test_support::poll::until_true;
+use cretoai_test_support::{paths, poll::until_true};
 use cretoai_types::{EpochStep, Validators, decode};
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ async fn restarted_gateway_remembers_the_epoch_that_it_proved() {
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[40] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cretoai-api"));
+    let mut command = std::process::Command::new(paths::program("cretoai-api"));
     command.arg("--listen=127.0.0.1:0");
     let output = command.args(split.real.arguments(directory.path())).args(arguments).output();
     assert!(String::from_utf8_lossy(&output.unwrap().stderr).contains("is damaged"));

@@ -5,6 +5,7 @@ use crate::{
     world::{Manner, World},
 };
 use cretoai_client::{Client, Credentials, Server};
+use cretoai_test_support::paths;
 use std::{
     io::{PipeReader, PipeWriter, Write, pipe},
     process::{Child, Command},
@@ -46,7 +47,7 @@ async fn neither_a_log_that_nobody_takes_nor_a_low_limit_of_files_hinders_a_gate
         let (reader, log) = if closed { pipe().unwrap() } else { full_pipe() };
         let kept = (!closed).then_some(reader);
         let started = Command::new("sh")
-            .args(["-c", "ulimit -Sn 100; exec \"$@\"", "sh", env!("CARGO_BIN_EXE_cretoai-api")])
+            .args(["-c", "ulimit -Sn 100; exec \"$@\"", "sh", &paths::program("cretoai-api")])
             .args([format!("--listen={host}:8080"), format!("--metrics-listen={host}:9090")])
             .args(world.arguments(folder.path()))
             .env("RUST_LOG", "trace")
@@ -80,7 +81,7 @@ async fn neither_a_log_that_nobody_takes_nor_a_low_limit_of_files_hinders_a_gate
 #[test]
 fn a_gateway_that_cannot_start_ends_although_nobody_takes_the_reason() {
     let (_reader, log) = full_pipe();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-api"));
+    let mut command = Command::new(paths::program("cretoai-api"));
     let ended = command.arg("--genesis=nowhere").stderr(log).status().unwrap();
     assert_eq!(ended.code(), Some(1));
 }
@@ -93,7 +94,7 @@ async fn keys_of_an_issuer_are_fetched_through_https_proxy() {
     let entry = "[[oidc]]\nissuer = 'https://login.invalid'\naudience = 'a'\nroles = ['read']\n";
     std::fs::write(&tokens, entry).unwrap();
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let started = Command::new(env!("CARGO_BIN_EXE_cretoai-api"))
+    let started = Command::new(paths::program("cretoai-api"))
         .args(["--listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0"])
         .args(world.arguments(directory.path()))
         .env_clear()

@@ -1,6 +1,7 @@
 //! The `cretoai` program against a real chain.
 
 use crate::{cluster::addresses, load::Chain};
+use cretoai_test_support::paths;
 use cretoai_types::encode;
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path};
@@ -14,7 +15,7 @@ async fn cli_submits_past_a_dead_server_then_follows_reads_and_verifies() {
     let directory = chain.volume.path();
     let run = async |servers: &str, arguments: &[&str]| {
         // A build of the workspace puts the CLI beside the node.
-        let program = Path::new(env!("CARGO_BIN_EXE_cretoai-node")).with_file_name("cretoai");
+        let program = Path::new(&paths::program("cretoai-node")).with_file_name("cretoai");
         let mut command = Command::new(program);
         command.args(["--server", servers]).args(arguments).current_dir(directory);
         let output = command.env_clear().env("CRETO_HOME", directory).output().await.unwrap();

@@ -16,6 +16,7 @@ use cretoai_node::{
     run::{KILLED, Options, run_until},
     runtime::NodeRuntime,
 };
+use cretoai_test_support::paths;
 pub(crate) use cretoai_test_support::poll::until;
 use cretoai_types::{
     AdminPolicy, Change, Epoch, Genesis, GenesisMember, NodeId, PublicKey, Reconfig, SignedGenesis,
@@ -556,9 +557,9 @@ async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
     let client = ControlClient::new(&admin).unwrap();
     let config = volume.path().join("attacker.toml");
     std::fs::write(&config, node_toml(0, all[0], volume.path(), &all)).unwrap();
-    let binary = env!("CARGO_BIN_EXE_cretoai-node");
+    let binary = paths::program("cretoai-node");
     // `scripts/build/binaries byzantine` puts it beside the node.
-    let attacker = Command::new(std::path::Path::new(binary).with_file_name("cretoai-byzantine"))
+    let attacker = Command::new(std::path::Path::new(&binary).with_file_name("cretoai-byzantine"))
         .args(["run", "--config"])
         .arg(&config)
         .args(["--api-listen", &all[0].clients.to_string()])
@@ -598,7 +599,7 @@ async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
     std::fs::write(&file, &item).unwrap();
     std::fs::write(&genesis, signed.encode()).unwrap();
     let verify = || {
-        Command::new(binary)
+        Command::new(&binary)
             .args(["verify", "evidence"])
             .arg(&file)
             .arg("--genesis")
@@ -614,7 +615,7 @@ async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
     );
     let exit_code = |flags: &[&str]| {
         let output =
-            Command::new(binary).args(["verify", "evidence"]).arg(&file).args(flags).output();
+            Command::new(&binary).args(["verify", "evidence"]).arg(&file).args(flags).output();
         output.unwrap().status.code()
     };
     let key = |index: usize| signed.genesis.members()[index].key.fingerprint().to_string();

@@ -15,8 +15,8 @@ fn refused(text: &str) -> String {
 
 #[test]
 fn the_documented_file_is_valid_and_shows_the_defaults() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/node.toml");
-    let documented = Config::load(&path, None).unwrap();
+    let path = Path::new("../config/node.toml");
+    let documented = Config::load(path, None).unwrap();
     assert_eq!(documented.node.id, "node-1");
     assert_eq!(documented.network.bootstrap_peers.len(), 2);
     let mut expected = parse("").unwrap();

@@ -370,7 +370,7 @@ async fn the_served_openapi_document_is_the_one_in_the_docs() {
     let served = get(ports.clients, "/openapi.json", "").await;
     let document: Value = served.json();
     assert!(document["openapi"].as_str().unwrap().starts_with("3.1"), "{document}");
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
+    let file = "../docs/openapi.json";
     if std::env::var_os("CRETO_WRITE_OPENAPI").is_some() {
         std::fs::write(file, &served.body).unwrap();
     }

@@ -14,6 +14,7 @@ use cretoai_control::{
 };
 use cretoai_node::cli::init::{load_config, read_genesis};
 use cretoai_store_harness::open;
+use cretoai_test_support::paths;
 use cretoai_types::{
     Change, Epoch, Genesis, PublicKey, Reconfig, Signature, SignedReconfig, Verifier,
 };
@@ -25,8 +26,6 @@ use std::{
     process::{Child, Command, Output, Stdio},
     time::Instant,
 };
-
-const BINARY: &str = env!("CARGO_BIN_EXE_cretoai-node");
 
 /// A process that ends with its test, whatever becomes of that.
 pub(crate) struct Process(pub(crate) Child);
@@ -42,7 +41,7 @@ impl Drop for Process {
 }
 
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = Command::new(paths::program("cretoai-node"));
     for variable in [
         "POD_NAME",
         "POD_UID",

@@ -12,6 +12,7 @@ use cretoai_control::{
     keys::SecretKey,
 };
 use cretoai_store_harness::archived;
+use cretoai_test_support::paths;
 use cretoai_types::encode;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::{
@@ -90,7 +91,7 @@ fn start_with(
     log: Stdio,
 ) -> Process {
     let child = Command::new("sh")
-        .args(["-c", script, "sh", env!("CARGO_BIN_EXE_cretoai-node")])
+        .args(["-c", script, "sh", &paths::program("cretoai-node")])
         .args(["run", "--config", config.to_str().unwrap()])
         .args(["--api-listen", &own.clients.to_string()])
         .args(["--stop-grace-ms", &grace_ms.to_string()])
@@ -313,7 +314,7 @@ async fn a_log_that_nobody_takes_neither_stops_nor_ends_the_node() {
 #[test]
 fn a_node_that_cannot_start_ends_although_nobody_takes_the_reason() {
     let (_reader, writer) = full_pipe();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-node"));
+    let mut command = Command::new(paths::program("cretoai-node"));
     let ended = command.args(["run", "--config", "nowhere"]).stderr(writer).status().unwrap();
     assert_eq!(ended.code(), Some(1));
 }

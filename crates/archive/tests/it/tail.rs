@@ -96,7 +96,7 @@ fn payload_outside_its_validity_does_not_execute_in_the_last_record() {
 #[test]
 #[ignore = "writes crates/consensus-fuzz/seeds: run it when the format changes"]
 fn writes_the_seed_of_the_fuzz_target() {
-    let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../consensus-fuzz/seeds");
+    let seeds = std::path::Path::new("../consensus-fuzz/seeds");
     let (chain, mut tail) = survivor(30_000);
     // Signatures are large, and a mutation of them reaches no new code.
     tail.records[..2].iter_mut().for_each(|record| record.certificate = None);

@@ -820,7 +820,7 @@ fn another_version_of_a_genesis_is_refused_by_name() {
 #[test]
 #[ignore = "writes crates/consensus-fuzz/seeds: run it when the format changes"]
 fn writes_the_seeds_of_the_fuzz_targets() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../consensus-fuzz/seeds");
+    let folder = std::path::Path::new("../consensus-fuzz/seeds");
     let write = |target: &str, number: usize, bytes: &[u8]| {
         let folder = folder.join(target);
         std::fs::create_dir_all(&folder).unwrap();

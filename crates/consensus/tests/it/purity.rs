@@ -5,8 +5,6 @@ use cretoai_test_support::linked;
 
 use std::path::{Path, PathBuf};
 
-const MANIFEST_DIR: &str = env!("CARGO_MANIFEST_DIR");
-
 /// Names that the source may not contain: clocks, threads, sockets, files, the process, randomness,
 /// and asynchrony.
 const FORBIDDEN: &[&str] = &[
@@ -57,8 +55,8 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 #[test]
 fn the_source_names_no_clock_thread_socket_or_file() {
     let mut files = Vec::new();
-    sources(&Path::new(MANIFEST_DIR).join("src"), &mut files);
-    sources(&Path::new(MANIFEST_DIR).join("../types/src"), &mut files);
+    sources(Path::new("src"), &mut files);
+    sources(Path::new("../types/src"), &mut files);
     assert!(files.len() > 20, "only {} source files were found", files.len());
     let mut found = Vec::new();
     for file in files {

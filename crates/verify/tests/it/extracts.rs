@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use std::{fs, path::PathBuf};
 
 fn vector(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../../clients/vectors/extracts", name].iter().collect()
+    ["../../clients/vectors/extracts", name].iter().collect()
 }
 
 fn verify(case: &Value, bytes: &[u8]) -> Result<Value, String> {

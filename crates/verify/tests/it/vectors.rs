@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use std::{fs, path::PathBuf};
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "../../clients/vectors/cases", name].iter().collect()
+    ["../../clients/vectors/cases", name].iter().collect()
 }
 
 fn verify(case: &Value, restored: &[&str]) -> Result<Report, FileError> {

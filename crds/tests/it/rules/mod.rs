@@ -432,7 +432,7 @@ fn keeps(typed: &Value, written: &Value) -> bool {
 /// Returns a sample as the API server stores it.
 #[track_caller]
 fn sample<K: DeserializeOwned + Serialize>(name: &str) -> Value {
-    let path = format!("{}/../config/samples/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("../config/samples/{name}.yaml");
     let written: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let typed: K = serde_json::from_value(written.clone()).unwrap();
     let typed = serde_json::to_value(typed).unwrap();
@@ -461,9 +461,7 @@ fn the_samples_are_valid() {
 #[test]
 fn the_generated_yaml_is_committed() {
     for (path, fresh) in files().unwrap() {
-        let committed =
-            std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR")))
-                .unwrap_or_default();
+        let committed = std::fs::read_to_string(format!("../{path}")).unwrap_or_default();
         assert!(committed == fresh, "{path} is stale; run `make crds`");
     }
 }

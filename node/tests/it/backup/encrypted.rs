@@ -19,7 +19,7 @@ use std::{
 };
 use tokio::{io::AsyncReadExt, net::TcpListener};
 
-const CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gateway/tests/certificates");
+const CERTIFICATES: &str = "../gateway/tests/certificates";
 
 /// Starts a server that has no object, and a certificate for localhost. Returns its port.
 fn tls_server() -> u16 {

@@ -27,6 +27,7 @@ use cretoai_control::{
     client::{ControlClient, ControlError},
     keys::SecretKey,
 };
+use cretoai_test_support::paths;
 use cretoai_types::{Hash, PublicKey, SignedGenesis};
 use futures::future::join_all;
 use std::{
@@ -62,8 +63,7 @@ impl S3 {
             addresses(3).iter().flat_map(|a| [a.control, a.clients, a.metrics, a.quic]).collect();
         let (address, prefix) =
             (shared.unwrap_or(free[0]), format!("some/{:x}", rand::random::<u64>()));
-        let mut command =
-            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/s3-server"));
+        let mut command = Command::new(paths::from_package("../scripts/lib/s3-server"));
         command
             .arg(address.ip().to_string())
             .arg(folder.path())

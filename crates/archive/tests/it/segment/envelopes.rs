@@ -169,7 +169,7 @@ fn forged_sections_fail_the_replay_or_give_the_original_frames() {
 /// the payloads, whatever the intake writes today.
 #[test]
 fn golden_segment_of_version_2_still_verifies() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/segment/golden-2.segment");
+    let path = "tests/it/segment/golden-2.segment";
     let segment = Segment::open(std::fs::File::open(path).unwrap()).unwrap();
     let mut chain = Chain::new();
     chain.lineage.0[0].checkpoint = segment.certificate_from(Sequence(1)).unwrap();

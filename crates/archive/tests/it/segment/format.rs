@@ -182,7 +182,7 @@ pub fn golden_chain() -> Chain {
 /// differently, so the test pins the reader, and the index that the writer derives from blocks.
 #[test]
 fn golden_segment_still_decodes() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/segment/golden.segment");
+    let path = "tests/it/segment/golden.segment";
     let segment = Segment::open(std::fs::File::open(path).unwrap()).unwrap();
     let chain = golden_chain();
     let mut replay = chain.replay();
