@@ -38,6 +38,11 @@ check: ## the quick loop: lint and test the edited crates, and type-check their 
 test: ## the first tier: every crate, both clients, a real chain behind a gateway, a backup and its restore; needs no root
 	@$(TESTS) first
 
+# Both tiers together run for longer than they compile, so they get optimised code. It keeps its
+# assertions and overflow checks. One codegen unit for each crate takes the least CPU time to compile.
+test-all: export CARGO_PROFILE_DEV_OPT_LEVEL := 1
+test-all: export CARGO_PROFILE_DEV_CODEGEN_UNITS := 1
+test-all: export CARGO_INCREMENTAL := 0
 test-all: ## what CI runs: quick lints, make test, then clippy, more seeds, browser, Kubernetes; needs root and Go
 	@$(TESTS) prepare && $(MAKE) --no-print-directory test && $(TESTS) second
 
