@@ -11,6 +11,9 @@ from email.message import Message
 from socketserver import BaseServer
 from typing import Any
 
+# All requests share the opener, because each new one parses the system's CA certificates.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
 
 @dataclass(frozen=True)
 class Response:
@@ -31,10 +34,9 @@ def request(
     timeout: float = 30,
 ) -> Response:
     data = body.encode() if isinstance(body, str) else body
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         prepared = urllib.request.Request(url, data, headers, method=method)
-        response = opener.open(prepared, None, timeout)
+        response = OPENER.open(prepared, None, timeout)
     except urllib.error.HTTPError as error:
         response = error
     with response:

@@ -24,14 +24,16 @@ def preloadable(source: str, scratch: Path) -> Path:
 
 
 @contextmanager
-def background(command: list[str | Path], env: dict[str, str] | None = None) -> Iterator[None]:
+def background(
+    command: list[str | Path], env: dict[str, str] | None = None, grace_seconds: float = 5
+) -> Iterator[None]:
     process = subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL)
     try:
         yield
     finally:
         process.terminate()
         try:
-            process.wait(5)
+            process.wait(grace_seconds)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()

@@ -72,6 +72,8 @@ class Programs:
         directory.mkdir()
         os.environ.update(AWS_ACCESS_KEY_ID="key", AWS_SECRET_ACCESS_KEY="secret")
         flags = ["--bucket", "chains", "--endpoint", f"http://{HOST}:{ports[0]}"]
-        with background([ROOT / "scripts/lib/s3-server", HOST, directory, "chains", *ports]):
+        server: list[str | Path] = [ROOT / "scripts/lib/s3-server", HOST, directory, "chains"]
+        # SeaweedFS would use up any grace period, and nothing reads its directory afterwards.
+        with background([*server, *ports], grace_seconds=0):
             wait_for("S3", lambda: not self.attempt("cretoai-backup", "list", *flags).returncode)
             yield flags
